@@ -192,3 +192,11 @@ def _meaning(name: str, value: object) -> object:
             parsed = TOPIC_KEYS[name].parse(str(value))
             return set(parsed) if isinstance(parsed, list) else parsed
     return str(value).strip()
+
+
+def described_default(name: str, described: Mapping[str, str]) -> tuple[str, str] | None:
+    """The broker's key that stands for topic key `name` among those that a broker has described, and the value."""
+    for broker_key, factor in BROKER_SYNONYMS.get(name, ((name, 1),)):
+        if (text := described.get(broker_key)) is not None:
+            return broker_key, text if factor == 1 else str(max(-1, int(text) * factor))
+    return None

@@ -26,6 +26,7 @@ def run(kstore, bootstrap, topic, tmp_path, monkeypatch):
     rows = [{"value": "v", "timestamp": round(1000 * time.time()) - hours * 3_600_000} for hours in (3, 2, 1)]
     Path("input").write_text("\n".join(map(json.dumps, rows)))
     run("produce @ -p 0 --json -f input")
+    run("groups reset-offsets @ --topic @ --to 0 --execute")  # It waits for the first coordinator.
     return run
 
 
@@ -59,7 +60,10 @@ def test_only_groups_without_a_commit_or_a_member_since_then_are_deleted(run, bo
     run("consume @ -e --group @-visited")
     assert run(delete).out == f"{topic}-idle\n"
     assert run(f"{delete} --execute --json").rows == [{"group": f"{topic}-idle", "result": "deleted"}]
-    assert [each for each in run("groups list").out.split() if topic in each] == [f"{topic}-same", f"{topic}-visited"]
+    assert [each for each in run("groups list").out.split() if f"{topic}-" in each] == [
+        f"{topic}-same",
+        f"{topic}-visited",
+    ]
 
 
 def test_share_group_can_be_idle_and_can_forget_a_topic(kstore, kstore_broker):

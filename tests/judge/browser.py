@@ -22,19 +22,24 @@ from tests.judge.java import wait_until
 TIMEOUT_S = 60
 FLAGS = ("headless", "disable-gpu", "disable-quic", "no-first-run", "disable-background-networking")
 MORE_FLAGS = ("disable-component-update", "disable-sync", "disable-dev-shm-usage", "window-size=1360,1000")
+# The printed addresses of the consoles that no browser has opened yet, by their address without the token.
+PRINTED: dict[str, str] = {}
 
 
 class Console:
     def __init__(self, process: subprocess.Popen[str]) -> None:
         self.process = process
-        self.url = process.stdout.readline().strip()
+        self.printed = process.stdout.readline().strip()
+        self.url, _, self.token = self.printed.partition("#token=")
+        PRINTED[self.url] = self.printed
         self.port = urlsplit(self.url).port
 
     def request(self, path: str, body: object = None, **headers: str) -> tuple[int, Any]:
         connection = HTTPConnection("127.0.0.1", self.port, timeout=TIMEOUT_S)
         try:
             method, data = ("GET", None) if body is None else ("POST", json.dumps(body))
-            connection.request(method, f"/api/{path}", data, {"Content-Type": "application/json", **headers})
+            usual = {"Content-Type": "application/json", "Authorization": f"Bearer {self.token}"}
+            connection.request(method, f"/api/{path}", data, usual | headers)
             response = connection.getresponse()
             return response.status, json.load(response)
         finally:
@@ -77,6 +82,13 @@ class Browser(webdriver.Chrome):
             options.add_argument(f"--{flag}")
         options.set_capability("goog:loggingPrefs", {"browser": "SEVERE"})
         super().__init__(options, webdriver.ChromeService(shutil.which("chromedriver")))
+
+    def get(self, url: str) -> None:
+        """Like a user, it first opens the address that the console has printed."""
+        if printed := PRINTED.pop(url.partition("#")[0], None):
+            super().get(printed)
+            super().get("about:blank")
+        super().get(url)
 
     def _until(self, condition, what: str) -> Any:
         wait = WebDriverWait(self, TIMEOUT_S, 0.1, [StaleElementReferenceException])

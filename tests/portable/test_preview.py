@@ -83,6 +83,8 @@ def test_fixture_with_the_command_line_and_the_console(kstore_broker):
     kstore_broker.assert_topic("orders", ["tea"])
     with serving(r"(http://\S+)", "kstore", "console", "-b", servers, "--listen", "127.0.0.1:0") as url:
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        url, _, token = url.partition("#token=")
+        opener.addheaders = [("Authorization", f"Bearer {token}")]
         deadline = time.monotonic() + 60
         while "orders" not in (page := json.dumps(json.load(opener.open(url + "api/pages/topics")))):
             assert time.monotonic() < deadline, page  # The console answers before it has its first figures.

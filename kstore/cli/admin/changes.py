@@ -8,7 +8,7 @@ from typing import NamedTuple
 from kstore._native.batches.builder import BatchBuilder
 from kstore.cli.clients.broker_connection import Address
 from kstore.cli.clients.pool import Pool
-from kstore.cli.clients.refusals import PermanentError, raise_if_refused, reason, refusal
+from kstore.cli.clients.refusals import PermanentError, TimedOutError, raise_if_refused, reason, refusal
 from kstore.cli.clients.survey import Survey
 from kstore.cli.inspection.offsets import read_bounds
 from kstore.cli.inspection.records import find_place
@@ -114,7 +114,9 @@ def create_topic(
     """-1 is the broker's default."""
     (result,) = create_topics(pool, [NewTopic(name, partitions, replicas, configs)], validate_only=validate_only)
     if result.error_code:
-        error = TopicExistsError if result.error_code == TopicAlreadyExistsError.code else CommandError
+        error = (
+            TopicExistsError if result.error_code == TopicAlreadyExistsError.code else type(refusal(result.error_code))
+        )
         raise error(with_topic_key_hint(reason(result.error_code, result.error_message), configs))
 
 
@@ -163,7 +165,8 @@ def delete_records(survey: Survey, offsets: Mapping[Key, range]) -> int:
     cause = "its leader has not responded" if code is None else reason(code, None)
     if code == ERROR_CODES["KAFKA_STORAGE_ERROR"]:
         cause += " (its disk or remote storage has failed, and the deletion may still take effect)"
-    raise CommandError(f"{topic}-{number}: {cause}; {len(keys) - len(failed)} of {len(keys)} partitions were emptied")
+    kind = TimedOutError if code is None else type(refusal(code))
+    raise kind(f"{topic}-{number}: {cause}; {len(keys) - len(failed)} of {len(keys)} partitions were emptied")
 
 
 def commit_offsets(

@@ -9,7 +9,14 @@ from typing import TYPE_CHECKING, Self
 
 from kstore.cli.clients.broker_connection import Address, BrokerConnection, parse_addresses
 from kstore.cli.clients.options import bootstrap_of, client_properties, key_values
-from kstore.cli.clients.refusals import NO_SUCH_TOPIC, NOT_CONTROLLER, UNKNOWN_TOPIC, no_broker_text, reason
+from kstore.cli.clients.refusals import (
+    NO_SUCH_TOPIC,
+    NOT_CONTROLLER,
+    UNKNOWN_TOPIC,
+    TimedOutError,
+    no_broker_text,
+    reason,
+)
 from kstore.cli.terminal.errors import CommandError
 from kstore.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from kstore.protocol.schema import RequestMessage, ResponseType
@@ -146,16 +153,17 @@ class Pool:
         """Retries while the controller changes. `codes` returns the error codes in a response. Raises CommandError."""
         deadline = time.monotonic() + self.timeout
         while True:
-            metadata, failure = self.metadata([]), "the cluster has no controller: is ZooKeeper running?"
+            metadata = self.metadata([])
+            failure = CommandError("the cluster has no controller: is ZooKeeper running?")
             if any(each.node_id == metadata.controller_id for each in metadata.brokers):
                 try:
                     response = self.ask(self.known[metadata.controller_id], request, versions, may_repeat=False)
                     if NOT_CONTROLLER not in codes(response) or time.monotonic() > deadline:
                         return response
                 except NoResponseError as error:
-                    failure = f"the controller {error}"
+                    failure = TimedOutError(f"the controller {error}")
             if time.monotonic() > deadline:
-                raise CommandError(failure)
+                raise failure
             time.sleep(RETRY_S)
 
     def __enter__(self) -> Self:

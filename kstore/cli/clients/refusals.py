@@ -26,6 +26,7 @@ PERMANENT = error_codes(
     "POLICY_VIOLATION",
     "UNSUPPORTED_VERSION",
 )
+UNCONFIRMED = error_codes("REQUEST_TIMED_OUT", "NOT_ENOUGH_REPLICAS_AFTER_APPEND")
 # Messages for error codes without one in the response (Errors.java).
 REASONS = {
     UNKNOWN_TOPIC: "there is no such partition",
@@ -47,6 +48,10 @@ class PermanentError(CommandError):
     """It is no use to try again until a person has changed something."""
 
 
+class TimedOutError(CommandError):
+    """The change is not confirmed, but may still happen."""
+
+
 class DeniedError(PermanentError):
     """The client lacks a permission."""
 
@@ -60,6 +65,7 @@ def reason(code: int, message: str | None) -> str:
 
 def refusal(code: int, message: str | None = None, subject: str | None = None) -> CommandError:
     kind = DeniedError if code in DENIALS else PermanentError if code in PERMANENT else CommandError
+    kind = TimedOutError if code in UNCONFIRMED else kind
     return kind(f"{subject}: {reason(code, message)}" if subject else reason(code, message))
 
 

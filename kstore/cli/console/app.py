@@ -3,6 +3,7 @@
 import json
 import logging
 import threading
+import time
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
@@ -15,10 +16,11 @@ from starlette.responses import JSONResponse, Response
 from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 
-from kstore.cli.clients.pool import Pool
+from kstore.cli.clients.pool import NoResponseError, Pool
+from kstore.cli.clients.refusals import TimedOutError
 from kstore.cli.console import arguments, browsing, views
 from kstore.cli.console.writes import WRITES
-from kstore.cli.inspection.monitor import MIN_PAUSE_S, Monitor
+from kstore.cli.inspection.monitor import MAX_PAUSE_S, MIN_PAUSE_S, Monitor
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.model import JsonObject
 
@@ -33,6 +35,9 @@ MANUALS = (STATIC.with_name("docs"), STATIC.parents[3] / "docs")
 MAX_BODY_BYTES = 8 * 1024 * 1024
 # Requests to the brokers at the same time. Each may hold some megabytes of records.
 MAX_WORKERS = 4
+# Older figures are not shown as current. The monitor pauses for at most half of this time.
+MAX_AGE_S = 2 * MAX_PAUSE_S
+UNCONFIRMED = "The cluster has not confirmed the change in time. It may still happen, so check before you repeat it."
 
 
 class ReadOnlyError(CommandError):
@@ -95,6 +100,8 @@ class Console:
         content: JsonObject = {"bootstrap": self._pool.bootstrap, "may_write": self._may_write, "error": monitor.error}
         if (figures := monitor.figures) is not None:
             content |= {"time_s": figures.time_s, "notices": figures.notices}
+            if monitor.error is None and time.time() - figures.time_s > MAX_AGE_S:
+                content["error"] = "The brokers are slow to respond."
             try:
                 content["data"] = view(monitor, figures, request.query_params.get("name", ""))
             except views.NotFoundError as error:
@@ -117,9 +124,11 @@ class Console:
             raise UsageError(f"action must be one of {', '.join(WRITES)}")
         plan = WRITES[action](pool, body)
         if body.get("confirmed") is not True:
-            return {"question": plan.question}
+            return {"question": plan.question, "details": plan.details}
         try:
-            return {"result": plan.carry_out()}
+            return {"result": plan.carry_out(), "details": plan.details}
+        except (TimedOutError, NoResponseError):
+            return {"result": UNCONFIRMED, "details": plan.details, "is_unconfirmed": True}
         finally:
             self._is_due.set()
 

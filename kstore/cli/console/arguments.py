@@ -1,6 +1,7 @@
 """Reads the fields of a request's JSON body. All functions raise UsageError with the name of the field."""
 
 import argparse
+import re
 from collections.abc import Sequence
 from typing import TypeVar
 
@@ -35,12 +36,18 @@ def count(body: JsonObject, name: str, most: int) -> int | None:
 
 def place(body: JsonObject, name: str) -> RequestedOffset:
     try:
-        found = parse_offset(text(body, name).strip())
+        return parse_offset(text(body, name).strip(), is_in_utc=True)
     except argparse.ArgumentTypeError as error:
         raise UsageError(str(error)) from None
-    if abs(found.number) >= 2**63:
-        raise UsageError(f"{name} is too large: {found.number}")
-    return found
+
+
+def dotted_offsets(body: JsonObject, name: str) -> dict[int, int] | None:
+    """An offset for each partition, as in 900.60.540. A partition may have none."""
+    if not (value := optional(body, name, str)):
+        return None
+    if not re.fullmatch(r"[0-9]{0,19}(\.[0-9]{0,19})*", value):
+        raise UsageError(f"{name} must be offsets such as 900.60, not {value!r:.60}")
+    return {number: int(each) for number, each in enumerate(value.split(".")) if each}
 
 
 def choice(body: JsonObject, name: str, choices: Sequence[str]) -> str:

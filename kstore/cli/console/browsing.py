@@ -43,7 +43,10 @@ EDGE_RECORDS = 5
 
 
 def locate(pool: Pool, body: JsonObject) -> JsonObject:
-    """The start and the end of each partition with a leader, as [partition, start, end], and open transactions."""
+    """The start and the end of each partition with a leader, as [partition, start, end], and open transactions.
+
+    The `ends` of an earlier result give the same ranges again, together with its `from_ms` for a time such as -1h.
+    """
     query, partition = Query(body, None), arguments.optional(body, "partition", int)
     survey = Survey(pool, [query.topic])
     keys = survey.chosen(query.topic, [] if partition is None else [partition])
@@ -55,6 +58,10 @@ def locate(pool: Pool, body: JsonObject) -> JsonObject:
     for each in transactions:
         key = (query.topic, each["partition"])
         bounds[key] = bounds[key]._replace(end_offset=bounds[key].within(each["first_offset"]))
+    if (ends := arguments.dotted_offsets(body, "ends")) is not None:
+        earlier = {key: each._replace(end_offset=each.within(ends.get(key[1], 0))) for key, each in bounds.items()}
+        if any(each.offset_count for each in earlier.values()):  # Otherwise all those records were deleted.
+            bounds = earlier
     if body.get("from") == LATEST:
         filled = sum(each.end_offset > each.first_offset for each in bounds.values())
         requested = RequestedOffset("offset", -max(MIN_LATEST, PAGE // max(1, filled)))
@@ -63,6 +70,7 @@ def locate(pool: Pool, body: JsonObject) -> JsonObject:
     starts = find_place(survey, bounds, requested, query.isolation)
     return {
         "ranges": [[key[1], starts[key], each.end_offset] for key, each in sorted(bounds.items())],
+        "from_ms": requested.number if requested.kind == "time" else None,
         "unreachable": [key[1] for key in keys if key not in bounds],
         "without_archive": [number for _, number in without_archive],
         "transactions": transactions,
@@ -81,36 +89,51 @@ def step(pool: Pool, body: JsonObject, registry: "Registry | None" = None) -> Js
         wait_ms=FOLLOW_WAIT_MS if follows else 0,
         max_bytes=MAX_BYTES if query.has_conditions else BROWSING_BYTES,
     )
-    keeps_order = not (query.has_conditions or follows)
-    merged = heapq.merge(*(_matches(each, query.is_match, keeps_order) for each in chunks), key=attrgetter("timestamp"))
-    page = islice(merged, arguments.count(body, "limit", PAGE) or PAGE)
-    taken = [(chunk, record) for _, chunk, record in takewhile(attrgetter("record"), page) if record is not None]
+    keeps_order, limit = not (query.has_conditions or follows), arguments.count(body, "limit", PAGE) or PAGE
+    # Records and their unpacked batches may be large. So this pass keeps only places, and a second one cuts the chosen.
+    found = {each.key: _matches(each, query.is_match, keeps_order, limit) for each in chunks}
     next_offsets = {each.key: each.next_offset for each in chunks}
-    for chunk, record in taken:
-        next_offsets[chunk.key] = max(chunk.next_offset, record.offset + 1)
+    merged = heapq.merge(*found.values(), key=attrgetter("timestamp"))
+    page = list(takewhile(attrgetter("is_record"), islice(merged, limit)))
+    rows: dict[tuple[Key, int], JsonObject] = {}
+    for chunk in chunks:
+        taken = [each.offset for each in page if each.key == chunk.key]
+        if left := found[chunk.key][len(taken) :]:
+            next_offsets[chunk.key] = left[0].offset
+        rows |= {(chunk.key, each.offset): query.row(chunk.key[1], each) for each in _records_at(chunk, taken)}
     # Retention has deleted the records at these offsets, or the topic was created again.
     next_offsets |= offsets_at(survey, [each.key for each in chunks if each.is_out_of_range], EARLIEST_TIMESTAMP)
     return {
-        "records": [query.row(chunk.key[1], record) for chunk, record in taken],
+        "records": [rows[each.key, each.offset] for each in page],
         "positions": [[each.key[1], next_offsets[each.key], each.end_offset] for each in chunks],
         "undecoded": query.undecoded,
     }
 
 
 class Match(NamedTuple):
-    """Without a record it ends the step, because the next records of this partition may be the oldest."""
+    """One that is not a record ends the step, because the next records of this partition may be the oldest."""
 
     timestamp: int
-    chunk: Chunk
-    record: Record | None
+    key: Key
+    offset: int
+    is_record: bool = True
 
 
-def _matches(chunk: Chunk, is_match: Callable[[Record], bool], keeps_order: bool) -> Iterator[Match]:
-    first_offset, timestamp = chunk.next_offset, -1
+def _matches(chunk: Chunk, is_match: Callable[[Record], bool], keeps_order: bool, limit: int) -> list[Match]:
+    first_offset, matches = chunk.next_offset, list[Match]()
     for record in filter(is_match, chunk.records()):
-        yield Match(timestamp := record.timestamp, chunk, record)
+        if len(matches) == limit:
+            return matches
+        matches.append(Match(record.timestamp, chunk.key, record.offset))
     if keeps_order and first_offset < chunk.next_offset < chunk.end_offset:
-        yield Match(timestamp, chunk, None)
+        matches.append(Match(matches[-1].timestamp if matches else -1, chunk.key, chunk.next_offset, is_record=False))
+    return matches
+
+
+def _records_at(chunk: Chunk, offsets: list[int]) -> Iterator[Record]:
+    """Reads the chunk again."""
+    chunk.next_offset, wanted = min(offsets, default=0), set(offsets)
+    return islice((each for each in chunk.records() if each.offset in wanted), len(wanted))
 
 
 def step_back(pool: Pool, body: JsonObject, registry: "Registry | None" = None) -> JsonObject:

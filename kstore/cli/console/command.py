@@ -28,7 +28,7 @@ def add_commands(commands: Commands) -> None:
         summary="show the cluster in a browser",
         description=(
             "Serves a web page with brokers, topics, records and groups, and prints its address. The page is"
-            " read-only\nunless you add --write. On any address other than loopback, it requires a token."
+            " read-only\nunless you add --write. It requires a token, which the printed address carries."
         ),
         examples=EXAMPLES,
         needs_output=True,
@@ -46,14 +46,14 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument(
         "--token-file",
         metavar="FILE",
-        help=f"read the access token from this file (default: ${TOKEN_VARIABLE}, or a random token if one is required)",
+        help=f"read the access token from this file (default: ${TOKEN_VARIABLE}, or a random token)",
     )
     parser.add_argument(
         "--allow-host",
         action="append",
         default=[],
         metavar="NAME",
-        help="also accept requests for this host name, such as a proxy's; requires a token; repeatable",
+        help="also accept requests for this host name, such as a proxy's; repeatable",
     )
     add_decoding(parser, with_forms=False)
     add_connection(parser, timeout=TIMEOUT_S)

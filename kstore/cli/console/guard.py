@@ -1,7 +1,8 @@
-"""Keeps other web pages and other machines away from the console, which has the rights of its user's login.
+"""Keeps other web pages, users and machines away from the console, which has the rights of its user's login.
 
 A foreign page can point a name of its own at this machine (DNS rebinding), so the Host must be known. It can also send
-requests to this address, so the Origin must be the console's own. A proxy brings other machines to loopback.
+requests to this address, so the Origin must be the console's own. Other users of the machine can reach loopback too,
+so each request for data needs the token.
 """
 
 import hmac
@@ -19,13 +20,12 @@ RESPONSE_HEADERS = {
     "Referrer-Policy": "no-referrer",
     "Cache-Control": "no-cache",
 }
-PROXY_HEADERS = ("X-Forwarded-For", "Forwarded", "X-Forwarded-Host", "X-Real-IP")
 
 
 class Guard:
-    """`names` may stand in the Host. With a `token`, any IP address may too, and `/api/` needs the token."""
+    """The Host may be one of `names`, or an IP address. `/api/` needs the token."""
 
-    def __init__(self, app: ASGIApp, names: Collection[str], token: str | None) -> None:
+    def __init__(self, app: ASGIApp, names: Collection[str], token: str) -> None:
         self._app = app
         self._names = {"localhost", *(name.lower() for name in names)}
         self._token = token
@@ -47,11 +47,7 @@ class Guard:
             )
         if origin not in (None, f"http://{host}", f"https://{host}"):
             return JSONResponse({"error": f"the origin {origin!r} is not this console's page"}, 403)
-        if self._token is None and (found := [name for name in PROXY_HEADERS if name in headers]):
-            return JSONResponse(
-                {"error": f"the header {found[0]} indicates a proxy, so the console needs --token-file"}, 403
-            )
-        if self._token is not None and scope["path"].startswith("/api/"):
+        if scope["path"].startswith("/api/"):
             given = headers.get("authorization", "").removeprefix("Bearer ")
             if not hmac.compare_digest(given.encode(), self._token.encode()):
                 return JSONResponse({"error": "the token is wrong or missing"}, 401, {"WWW-Authenticate": "Bearer"})
@@ -60,6 +56,6 @@ class Guard:
     def _is_own(self, host: str) -> bool:
         try:
             name = urlsplit(f"//{host}").hostname or ""
-            return name in self._names or ipaddress.ip_address(name).is_loopback or self._token is not None
+            return name in self._names or bool(ipaddress.ip_address(name))
         except ValueError:
             return False

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from kstore.cli.values.registry import Registry
 
 SHOWN_CHARACTERS, SHOWN_BINARY_BYTES = 64 * 1024, 4 * 1024
-SHOWN_HEADERS = 100
+SHOWN_HEADERS, SHOWN_HEADER_CHARACTERS = 100, 4 * 1024
 
 
 class Query:
@@ -25,14 +25,19 @@ class Query:
         forms = (arguments.choice(body, f"{part}_format", FORMS) for part in PARTS)
         self.decode = Decoder(self.topic, registry, *forms).decode
         search, key, field = (arguments.optional(body, name, str) for name in ("search", "key", "field"))
-        self._filter = RecordFilter(
-            in_any_case(search) if search else None, key or None, [field] if field else [], parse_hex(search or "")
-        )
-        self.has_conditions = self._filter.has_conditions
+        # A pasted text often has a space at its end. A key may really have one.
+        search = search and (search.strip() or search)
+        self._filters = [
+            RecordFilter(
+                in_any_case(search) if search else None, each, [field] if field else [], parse_hex(search or "")
+            )
+            for each in ({key, key.strip() or key} if key else {None})
+        ]
+        self.has_conditions = self._filters[0].has_conditions
         self.undecoded: str | None = None
 
     def is_match(self, record: Record) -> bool:
-        return self._filter.is_match(record, self._decode_for_filter)
+        return any(each.is_match(record, self._decode_for_filter) for each in self._filters)
 
     def _decode_for_filter(self, record: Record, part: str) -> Content | None:
         content = self.decode(record, part)
@@ -47,12 +52,18 @@ class Query:
             "offset": record.offset,
             "timestamp": record.timestamp,
             **{part: _shown(self.decode(record, part)) for part in PARTS},
-            "headers": [[name, None if data is None else _shown(undecoded(data))] for name, data in headers],
+            "headers": [
+                [
+                    name[:SHOWN_HEADER_CHARACTERS],
+                    None if data is None else _shown(undecoded(data), SHOWN_HEADER_CHARACTERS),
+                ]
+                for name, data in headers
+            ],
             "header_count": len(record.headers),
         }
 
 
-def _shown(content: Content | None) -> JsonObject | None:
+def _shown(content: Content | None, characters: int = SHOWN_CHARACTERS) -> JsonObject | None:
     """`text` or `hex`, with the whole `size`. Long data `is_cut`."""
     if content is None:
         return None
@@ -60,4 +71,4 @@ def _shown(content: Content | None) -> JsonObject | None:
     facts: JsonObject = {"size": len(data), "form": form, "schema_id": schema_id, "error": error}
     if content.is_binary and data:
         return facts | {"hex": data[:SHOWN_BINARY_BYTES].hex(" "), "is_cut": len(data) > SHOWN_BINARY_BYTES}
-    return facts | {"text": text[:SHOWN_CHARACTERS], "is_cut": len(text) > SHOWN_CHARACTERS}
+    return facts | {"text": text[:characters], "is_cut": len(text) > characters}

@@ -28,14 +28,12 @@ def serve(options: argparse.Namespace, default_port: int, token_variable: str) -
     with Pool.from_options(options) as pool, listen(options.listen, default_port) as listener:
         host, port = listener.getsockname()[:2]
         address = ipaddress.ip_address(host)
-        # A further name means that a proxy passes on the requests of other machines.
-        is_private = address.is_loopback and not options.allow_host
-        token = own_token or (None if is_private else secrets.token_urlsafe(24))
-        names = [*options.allow_host, *([] if is_private else [socket.gethostname(), *(options.listen or ())[:1]])]
+        token = own_token or secrets.token_urlsafe(24)
+        names = [*options.allow_host, socket.gethostname(), *(options.listen or ())[:1]]
         console = Console(pool, open_registry(options.schema_registry), may_write=options.write)
         threading.Thread(target=console.watch, name="monitor", daemon=True).start()
         shown = socket.gethostname() if address.is_unspecified else f"[{host}]" if ":" in host else host
-        print(f"http://{shown}:{port}/" + (f"#token={quote(token)}" if token and not own_token else ""), flush=True)
+        print(f"http://{shown}:{port}/" + ("" if own_token else f"#token={quote(token)}"), flush=True)
         mode = "it may write" if options.write else "it only reads"
         print(f"The console of {pool.bootstrap} is at this address; {mode}. Ctrl-C stops it.", file=sys.stderr)
         config = uvicorn.Config(

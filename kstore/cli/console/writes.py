@@ -1,6 +1,6 @@
 """The changes of `--write`. Each first returns its plan, and is carried out only when a request has `confirmed`."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from kstore.cli.admin import changes
@@ -11,7 +11,7 @@ from kstore.cli.inspection.groups import SHARE, read_groups
 from kstore.cli.inspection.offsets import read_bounds
 from kstore.cli.inspection.records import find_place
 from kstore.cli.terminal.errors import CommandError
-from kstore.cli.terminal.output import count_text
+from kstore.cli.terminal.output import count_text, timestamp_text
 from kstore.cli.terminal.places import END, RequestedOffset, require
 from kstore.model import JsonObject
 from kstore.units import size_text, without_units
@@ -20,10 +20,11 @@ BROKER_DEFAULT = -1
 
 
 class Plan(NamedTuple):
-    """`carry_out` returns the text for the user."""
+    """`carry_out` returns the text for the user. `details` are shown with the question, and with the result."""
 
     question: str
     carry_out: Callable[[], str]
+    details: Sequence[str] = ()
 
 
 def produce(pool: Pool, body: JsonObject) -> Plan:
@@ -80,6 +81,10 @@ def reset(pool: Pool, body: JsonObject) -> Plan:
     keys = survey.chosen(topic, [])
     bounds = read_bounds(survey, keys)
     require(keys, bounds)
+    if place.kind == "offset" and place.number > (end_offset := max(each.end_offset for each in bounds.values())):
+        raise CommandError(
+            f"{topic} has no offset {place.number}, because it ends at {end_offset}; write a time as 2024-05-01 12:00"
+        )
     offsets, committed = find_place(survey, bounds, place), (group.committed if group else None) or {}
     before, after = (sum(bounds[key].lag(each.get(key)) for key in keys) for each in (committed, offsets))
 
@@ -89,7 +94,20 @@ def reset(pool: Pool, body: JsonObject) -> Plan:
         return f"Reset {count_text(len(keys), 'offset')} of {name}."
 
     partitions = count_text(len(keys), "partition")
-    return Plan(f"Reset {name} in {partitions} of {topic}? Its lag there goes from {before:,} to {after:,}.", carry_out)
+    return Plan(
+        f"Reset {name} in {partitions} of {topic} to {_place_text(place)}? Its lag there goes from {before:,} to"
+        f" {after:,}.",
+        carry_out,
+        [f"Partition {key[1]}: from {committed.get(key, 'no commit')} to {offsets[key]}" for key in keys],
+    )
+
+
+def _place_text(place: RequestedOffset) -> str:
+    if place.kind == "time":
+        return timestamp_text(place.number)
+    if place.counts_from_end:
+        return f"the last {count_text(-place.number, 'record')}"
+    return f"offset {place.number}" if place.kind == "offset" else f"the {place.kind}"
 
 
 WRITES = {each.__name__: each for each in (produce, create, empty, reset)}

@@ -10,12 +10,14 @@ from kstore.cli.clients.survey import Survey
 from kstore.cli.inspection.topics import total
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import Bounds, Key
+from kstore.cluster.access.acl import Operation
 from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.error_names import error_name
 from kstore.errors import InvalidRequestError
 from kstore.model import JsonObject
 from kstore.protocol.messages.consumer_group_describe import ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse
 from kstore.protocol.messages.consumer_protocol import ConsumerProtocolAssignment, decode_versioned
+from kstore.protocol.messages.describe_cluster import DescribeClusterRequest
 from kstore.protocol.messages.describe_groups import DescribeGroupsRequest
 from kstore.protocol.messages.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
 from kstore.protocol.messages.list_groups import ListGroupsRequest
@@ -124,6 +126,13 @@ def read_groups(survey: Survey, only: str | None = None) -> dict[str, Group]:
     for group in groups.values():
         group.find_partitions(survey.topics)
     return dict(sorted(groups.items()))
+
+
+def may_list_all_groups(survey: Survey) -> bool:
+    """Without Describe on the cluster, brokers leave out other users' groups in silence."""
+    response = survey.ask_one(DescribeClusterRequest(include_cluster_authorized_operations=True), range(1))
+    operations = -1 if response is None or response.error_code else response.cluster_authorized_operations
+    return operations < 0 or bool(operations & 1 << Operation.DESCRIBE)
 
 
 def require_all_groups(survey: Survey) -> None:

@@ -11,7 +11,7 @@ from kstore.cli.inspection import health
 from kstore.cli.inspection.archives import archive_rows
 from kstore.cli.inspection.configs import read_topic_configs
 from kstore.cli.inspection.disks import Disks, partition_sizes, read_disks
-from kstore.cli.inspection.groups import Group, read_groups
+from kstore.cli.inspection.groups import Group, may_list_all_groups, read_groups
 from kstore.cli.inspection.health import Status
 from kstore.cli.inspection.history import KEPT_S, History, Series
 from kstore.cli.inspection.moves import Move, copy_progress, read_moves, with_moves
@@ -52,6 +52,7 @@ class Figures(NamedTuple):
     rate: float | None
     lag: int | None
     known_lag: int | None
+    has_all_groups: bool
 
     def overview(self) -> JsonObject:
         sizes = [len(partitions) for name, partitions in self.partitions.items() if not is_internal(name)]
@@ -62,6 +63,7 @@ class Figures(NamedTuple):
             "records_per_s": self.rate,
             "lag": self.lag,
             "known_lag": self.known_lag,
+            "has_all_groups": self.has_all_groups,
             "moves": self.moves,
             "notices": self.notices,
         }
@@ -91,7 +93,7 @@ class Monitor:
             self.error = str(error)
             self.history.add(time.time(), {})
             return MIN_PAUSE_S
-        values: dict[Series, float | None] = {("rate", ""): figures.rate, ("lag", ""): figures.known_lag}
+        values: dict[Series, float | None] = {("rate", ""): figures.rate, ("lag", ""): figures.lag}
         values |= {("rate", name): row["rate"] for name, row in figures.topics.items()}
         values |= {("group", name): row["lag"] for name, row in figures.group_rows.items()}
         self.history.add(figures.time_s, values)
@@ -104,7 +106,7 @@ class Monitor:
     def _look(self, survey: Survey) -> Figures:
         problems = read_problems(survey).with_differences(survey)
         # The commits come first, so that none lies behind the end of its partition.
-        groups = read_groups(survey)
+        groups = self._groups(survey)
         bounds = read_bounds(survey, survey.partitions)
         rates = self._rates(survey, bounds)
         disks = read_disks(survey, skipped=problems.brokers_with(ProblemKind.HUNG_DISK))
@@ -144,7 +146,21 @@ class Monitor:
             rate=sum(rate for name, rate in rates.items() if not is_internal(name)) if has_rate else None,
             lag=lag,
             known_lag=_known_lag(groups, bounds) if lag is None else lag,
+            has_all_groups=survey.has_all_groups,
         )
+
+    def _groups(self, survey: Survey) -> dict[str, Group]:
+        """A group stays, without figures, while its coordinator may be missing."""
+        groups = read_groups(survey)
+        if not survey.has_all_groups and self.figures is not None:
+            for name, each in self.figures.groups.items():
+                groups.setdefault(name, Group(name, each.coordinator, "", each.type, partitions=each.partitions))
+        if not may_list_all_groups(survey):
+            survey.has_all_groups = False
+            survey.notices.add(
+                "groups may be missing, because this client lacks the permission Describe on the cluster"
+            )
+        return dict(sorted(groups.items()))
 
     def _rates(self, survey: Survey, bounds: Mapping[Key, Bounds]) -> dict[str, float]:
         """Offsets per second of each topic that was seen before."""

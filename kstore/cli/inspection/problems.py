@@ -1,5 +1,6 @@
 """The problems that brokers report of themselves: where, since when, and the next step."""
 
+import re
 import time
 from collections import Counter
 from collections.abc import Iterator, Mapping
@@ -24,6 +25,8 @@ WRONG_CLOCK = "wrong-clock"
 OTHER_RETENTION = "different-retention"
 OTHER_STORES = "different-stores"
 OTHER_VERSIONS = "different-versions"
+OUT_OF_TOUCH = (ProblemKind.NO_ZOOKEEPER, ProblemKind.NO_CONTROLLER, ProblemKind.NO_CONTACT)
+CUT_OFF = "Cut off"
 MAX_CLOCK_DIFFERENCE_S = 60
 # The versions of brokers that do not report one.
 OLDER_KSTORE, KAFKA = "0.5.0 or older", "Kafka or old kstore"
@@ -277,7 +280,7 @@ class Problems(NamedTuple):
 
     @property
     def has_broker_out_of_touch(self) -> bool:
-        return self._has(SILENT_BROKER, ProblemKind.NO_ZOOKEEPER, ProblemKind.NO_CONTROLLER, ProblemKind.NO_CONTACT)
+        return self._has(SILENT_BROKER, *OUT_OF_TOUCH)
 
     @property
     def stops_clients(self) -> bool:
@@ -297,6 +300,18 @@ class Problems(NamedTuple):
 
     def brokers_with(self, kind: str) -> set[int]:
         return {broker for row in self.rows if row["kind"] == kind for broker in row["brokers"]}
+
+    def troubles_of(self, broker: int, controller: int | None) -> list[JsonObject]:
+        """The titles and tones of the problems that keep this broker from doing its work."""
+        rows = [row for row in self.rows if broker in row["brokers"]]
+        found = {row["title"]: row["tone"] for row in rows if row["tone"] == "bad" or row["kind"] in OUT_OF_TOUCH}
+        # A broker that is cut off may have nothing to report itself. It is the one end that all lost contacts share.
+        contacts = {ends for row in self.rows for ends in _lost_contacts(row, controller)}
+        if len(contacts) > 1 and all(broker in each for each in contacts):
+            found = {CUT_OFF: "bad"} | found
+        elif any(broker in each for each in contacts):
+            found.setdefault(WORDINGS[ProblemKind.NO_CONTACT].title, "warn")
+        return [{"title": title, "tone": tone} for title, tone in found.items()]
 
     def with_silent(self, since_ms: Mapping[int, int]) -> "Problems":
         """Adds the brokers that are not in the cluster, or have not responded. A time of -1 is unknown."""
@@ -346,6 +361,13 @@ def read_problems(survey: Survey) -> Problems:
     return problems._replace(has_failed_check=bool(problems.failures))
 
 
+def _lost_contacts(row: JsonObject, controller: int | None) -> Iterator[frozenset[int]]:
+    """The two ends of each failing connection. The detail names the peer (`LostContact` in the broker)."""
+    named = re.search(r"(?:broker (\d+)|the controller) fails:", row["detail"] or "")
+    if row["kind"] in OUT_OF_TOUCH and named and (peer := int(named[1]) if named[1] else controller) is not None:
+        yield from (frozenset((each, peer)) for each in row["brokers"])
+
+
 def _difference(kind: str, values: Mapping[int, str]) -> Iterator[JsonObject]:
     """A row for each value other than the most common one."""
     brokers: dict[str, list[int]] = {}
@@ -384,6 +406,8 @@ def _wrong_clocks(times_ms: Mapping[int, int], tolerance_s: float) -> Iterator[J
 
 def _row(problem: "DescribeClusterResponse.BrokerProblem", broker: int) -> JsonObject:
     wording = WORDINGS.get(problem.kind, NEWER_KIND)
+    if problem.kind == ProblemKind.EXPIRING_CERTIFICATE and " has expired on " in (problem.detail or ""):
+        wording = wording._replace(title="Certificate expired", tone="bad")
     has_offsets = 0 <= problem.first_offset < problem.end_offset
     has_partition = bool(problem.topic) and problem.partition >= 0
     place = f"{problem.topic}-{problem.partition}" if has_partition else problem.topic or problem.log_dir

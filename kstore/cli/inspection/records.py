@@ -46,12 +46,12 @@ class Chunk:
 
     def records(self, max_batch_bytes: int | None = MAX_BATCH_BYTES) -> Iterator[Record]:
         """Skips markers and aborted transactions, as CompletedFetch.java does. Raises CommandError."""
-        aborted_producers: set[int] = set()
+        aborted, aborted_producers = list(self._aborted), set[int]()
         try:
             for batch in iter_batches(self._data, allow_partial_tail=True):
                 batch.ensure_valid()
-                while self._aborted and self._aborted[-1][0] <= batch.last_offset:
-                    aborted_producers.add(self._aborted.pop()[1])
+                while aborted and aborted[-1][0] <= batch.last_offset:
+                    aborted_producers.add(aborted.pop()[1])
                 if batch.is_control:
                     if (marker := batch.control_record()) is not None and marker[0] == ABORT_MARKER:
                         aborted_producers.discard(batch.producer_id)

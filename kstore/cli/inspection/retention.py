@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from kstore.cli.clients.survey import Survey
 from kstore.cli.inspection.configs import Values, read_broker_values
-from kstore.log.topic_keys import BROKER_SYNONYMS
+from kstore.log.topic_keys import BROKER_SYNONYMS, described_default
 
 POLICY = "cleanup.policy"
 # The limits that each policy applies. A lower value deletes earlier, and a negative one never.
@@ -30,11 +30,8 @@ def read_defaults(survey: Survey) -> dict[int, Values]:
 
 def _defaults(values: Values) -> Iterator[tuple[str, str]]:
     for key in (*TOPIC_KEYS, OFFSETS_RETENTION):
-        for name, factor in BROKER_SYNONYMS.get(key, ((key, 1),)):
-            if (value := values.get(name)) is not None:
-                text = ",".join(_policies(value)) if key == POLICY else str(max(-1, int(value) * factor))
-                yield broker_key(key), text
-                break
+        if found := described_default(key, values):
+            yield broker_key(key), ",".join(_policies(found[1])) if key == POLICY else str(max(-1, int(found[1])))
 
 
 def stricter_keys(old: Values, new: Values) -> Iterator[str]:

@@ -39,8 +39,8 @@ class RequestedOffset(NamedTuple):
         return self.kind == "offset" and self.number < 0
 
 
-def parse_offset(text: str) -> RequestedOffset:
-    """Parses an offset argument, such as the value of `--from`."""
+def parse_offset(text: str, *, is_in_utc: bool = False) -> RequestedOffset:
+    """Parses an offset argument, such as the value of `--from`. `is_in_utc` is for a field that is labelled so."""
     if text in NAMES:
         return RequestedOffset(NAMES[text])
     if re.fullmatch(r"\s*[-+]?\d+\s*", text):
@@ -50,7 +50,7 @@ def parse_offset(text: str) -> RequestedOffset:
     if text.startswith("-") and (duration_ms := duration_ms_of(text[1:])) is not None:
         return RequestedOffset("time", max(0, round(1000 * time.time()) - duration_ms))
     try:
-        timestamp_ms = parse_time_ms(text)
+        timestamp_ms = parse_time_ms(text, is_in_utc=is_in_utc)
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from None
     if timestamp_ms is None:
@@ -60,7 +60,7 @@ def parse_offset(text: str) -> RequestedOffset:
     return RequestedOffset("time", max(0, timestamp_ms))
 
 
-def parse_time_ms(text: str) -> int | None:
+def parse_time_ms(text: str, *, is_in_utc: bool = False) -> int | None:
     """A time of ISO 8601, or one that ends in UTC. None for other text.
 
     Raises ValueError for a time without a zone if that could mean two things: UTC, or the machine's local time.
@@ -69,7 +69,7 @@ def parse_time_ms(text: str) -> int | None:
         moment = datetime.fromisoformat(re.sub(r" ?UTC$", "Z", text))
     except ValueError:
         return None
-    if moment.tzinfo is None and (time.timezone or time.altzone):
+    if moment.tzinfo is None and not is_in_utc and (time.timezone or time.altzone):
         offset = time.strftime("%z")
         raise ValueError(
             f"'{text}' has no time zone, and this machine is not in UTC; write {moment.isoformat()}Z for UTC, or end it"

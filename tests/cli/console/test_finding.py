@@ -243,16 +243,7 @@ def test_topic_lists_its_groups_and_a_broker_its_configuration(browser: Browser,
     browser.find("a", "Broker 1").click()
     browser.find("h1", "Broker 1")
     browser.keys("/", "retention.h")
-    browser.find("tr", "log.retention.hours 168 default")
-
-
-def test_page_is_refused_behind_a_proxy(browser: Browser, console: Console) -> None:
-    browser.execute_cdp_cmd("Network.enable", {})
-    with setting(
-        browser, "Network.setExtraHTTPHeaders", {"headers": {"X-Forwarded-For": "127.0.0.1"}}, {"headers": {}}
-    ):
-        browser.get(console.url)
-        browser.find("body", "X-Forwarded-For indicates a proxy")
+    browser.find("tr", "log.retention.hours 7 days 168 default")
 
 
 @pytest.mark.slow

@@ -30,12 +30,11 @@ def page(browser, kstore_cluster):
         yield show
 
 
-def test_brokers_and_plots_stay_on_the_first_screen_and_ids_have_their_nouns(page, browser, kstore_cluster):
+def test_brokers_and_problems_are_on_the_first_screen_and_ids_have_their_nouns(page, browser, kstore_cluster):
     page("overview", ".tile", "Healthy")
     kstore_cluster.faults.stop_broker(down := kstore_cluster.leader("single", 0))
     page("overview", "tr", "orders under-replicated", f"broker {down} is down", "50 partitions: 0-49")
-    bottom = "Math.max(...[...document.querySelectorAll('.plot')].map((each) => each.getBoundingClientRect().bottom))"
-    assert browser.execute_script(f"return {bottom}") < 750
+    assert browser.find(".problems").rect["y"] < min(500, browser.find(".plot").rect["y"])
     browser.find(".tile", "1 partition offline (single)")
     browser.find(".tile", "53 partitions, without internal ones")
     browser.find(".advice a", "docs/failures/disks.md")

@@ -1,6 +1,7 @@
 """The requests of the page, with kstore and with Kafka, and the requests that the console refuses."""
 
 import subprocess
+import tracemalloc
 from collections.abc import Iterator
 
 import pytest
@@ -143,16 +144,15 @@ def console(kstore_server) -> Iterator[Console]:
         ({"Host": "[::1]:1234"}, 200),
         ({"Host": "other.example"}, 403),
         ({"Host": "127.0.0.1.other.example"}, 403),
-        ({"Host": "10.1.2.3"}, 403),
+        ({"Host": "10.1.2.3"}, 200),
         ({"Host": "["}, 403),
         ({"Origin": "http://other.example"}, 403),
         ({"Origin": "http://127.0.0.1:1"}, 403),
         ({"Origin": "null"}, 403),
-        ({"X-Forwarded-For": "127.0.0.1"}, 403),
-        ({"forwarded": "for=127.0.0.1"}, 403),
+        ({"Authorization": ""}, 401),
     ],
 )
-def test_foreign_hosts_and_origins_are_refused(console, headers, status):
+def test_foreign_hosts_and_origins_and_requests_without_the_token_are_refused(console, headers, status):
     assert console.request("pages/overview", **headers)[0] == status
 
 
@@ -180,8 +180,8 @@ def test_a_form_of_another_page_is_refused(console):
 
 def test_another_address_needs_the_printed_token_and_a_missing_broker_is_named():
     with running_console(f"127.0.0.1:{free_port()}", "--listen", "0.0.0.0:0") as console:
-        login = {"Authorization": f"Bearer {console.url.partition('#token=')[2]}"}
-        assert console.request("pages/overview")[0] == 401
+        login = {"Authorization": f"Bearer {console.token}"}
+        assert console.request("pages/overview", Authorization="")[0] == 401
         assert console.request("pages/overview", Authorization="Bearer é")[0] == 401
         assert console.request("pages/overview", Host="other.example", **login)[0] == 403
         assert console.request("pages/overview", Forwarded="for=127.0.0.1", **login)[0] == 200
@@ -226,3 +226,22 @@ def test_windows_of_a_step_back_share_its_limits(kstore_broker, monkeypatch):
         kstore_broker.fill("t", ["x" * 10] * 150, partition=partition)
     with Pool(kstore_broker.bootstrap_servers, 30) as pool:
         assert [step(each) for each in (10_000, 600, 5)] == [[(50, 100)] * 2, [(125, 25)] * 2, [(149, 1)]]
+
+
+@pytest.mark.extended
+def test_page_of_large_records_holds_one_at_a_time(kstore_broker):
+    size, partitions = 4_000_000, 12
+    kstore_broker.create_topic("t", partitions=partitions)
+    config = {"compression.type": "zstd", "message.max.bytes": 2 * size, "batch.num.messages": 1}
+    producer = Producer({"bootstrap.servers": kstore_broker.bootstrap_servers, **config})
+    for number in range(2 * partitions):
+        producer.produce("t", b"x" * size, partition=number % partitions)
+    assert producer.flush(60) == 0
+    with Pool(kstore_broker.bootstrap_servers, 30) as pool:
+        tracemalloc.start()
+        try:
+            found = browsing.step(pool, {"topic": "t", "positions": [[number, 0] for number in range(partitions)]})
+            peak = tracemalloc.get_traced_memory()[1]
+        finally:
+            tracemalloc.stop()
+    assert (len(found["records"]), peak < 10 * size) == (2 * partitions, True), peak

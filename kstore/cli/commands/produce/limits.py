@@ -98,7 +98,7 @@ def _retention_ms(values: Mapping[str, str]) -> float | None:
 
 def _read_settings(connection: Connection, topic: str) -> dict[str, Setting]:
     """By the keys of topics. A missing topic will get a broker's defaults."""
-    from kstore.log.topic_keys import BROKER_SYNONYMS
+    from kstore.log.topic_keys import described_default
 
     kinds, admin = connection.kafka.admin, connection.admin()
     metadata = connection.metadata(admin)
@@ -110,8 +110,8 @@ def _read_settings(connection: Connection, topic: str) -> dict[str, Setting]:
         values = {key: entry.value for key, entry in future[resource].result().items() if entry.value}
     settings: dict[str, Setting] = {}
     for key in (*SIZE_KEYS, POLICY, RETENTION, TIMESTAMP_TYPE):
-        for source, factor in BROKER_SYNONYMS[key] if owner == "broker" else ((key, 1),):
-            if source in values:
-                value = values[source] if factor == 1 else str(int(values[source]) * factor)
-                settings.setdefault(key, Setting(value, f"the {owner}'s {source}"))
+        if owner == "topic" and key in values:
+            settings[key] = Setting(values[key], f"the topic's {key}")
+        elif owner == "broker" and (found := described_default(key, values)):
+            settings[key] = Setting(found[1], f"the broker's {found[0]}")
     return settings

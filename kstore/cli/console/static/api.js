@@ -4,20 +4,28 @@ import { useEffect, useState } from "./lib.js";
 
 const REFRESH_MS = 2000;
 const FIRST_REFRESH_MS = 200;
+// The figures of a page come from the console's memory. All other requests wait for the brokers.
+const PAGE_TIMEOUT_MS = 4000;
+const BROKER_TIMEOUT_MS = 60_000;
+export const BAD_REQUEST = 400;
 
-export const setToken = (token) => sessionStorage.setItem("token", token);
+// All tabs share the token, so that a link opens in a new one.
+export const getToken = () => localStorage.getItem("token");
+export const setToken = (token) => localStorage.setItem("token", token);
 
-/** Returns the response's JSON. Throws an Error with its text and `status`. */
+/** Returns the response's JSON. Throws an Error with its text, and with its `status` if the console has responded. */
 export async function ask(path, body, signal) {
-  const token = sessionStorage.getItem("token");
+  const token = getToken();
   const headers = { "Content-Type": "application/json", ...(token && { Authorization: `Bearer ${token}` }) };
-  const options = { headers, signal, ...(body && { method: "POST", body: JSON.stringify(body) }) };
+  const timeout = AbortSignal.timeout(body ? BROKER_TIMEOUT_MS : PAGE_TIMEOUT_MS);
+  const options = { headers, signal: signal ? AbortSignal.any([signal, timeout]) : timeout, ...(body && { method: "POST", body: JSON.stringify(body) }) };
   const response = await fetch(`api/${path}`, options).catch(() => {
     throw new Error("kstore console does not answer. Is it still running?");
   });
-  const content = await response.json().catch(() => ({ error: `kstore console has failed (${response.status})` }));
+  const content = await response.json().catch(() => null);
   signal?.throwIfAborted();
-  if (!response.ok || !content) throw Object.assign(new Error(content.error), { status: response.status });
+  if (!content) throw new Error(`kstore console has failed (${response.status}).`);
+  if (!response.ok) throw Object.assign(new Error(content.error), { status: response.status });
   return content;
 }
 
@@ -25,9 +33,9 @@ export function pause(milliseconds) {
   return new Promise((resolve) => setTimeout(resolve, milliseconds));
 }
 
-/** The content of a page, again and again. After a failure the last `data` stays. */
-export function usePage(page, name) {
-  const path = `pages/${page}?${new URLSearchParams({ name })}`;
+/** The response to a request, again and again. After a `failure` the last `content` stays, even of an earlier request. */
+export function useResponse(path, body) {
+  const request = JSON.stringify([path, body]);
   const [state, setState] = useState({});
   useEffect(() => {
     const control = new AbortController();
@@ -35,18 +43,26 @@ export function usePage(page, name) {
       while (!control.signal.aborted) {
         let isLoading = false;
         try {
-          const content = await ask(path, null, control.signal);
-          isLoading = !content.time_s && !content.error;
-          setState({ ...content, path });
-        } catch (error) {
-          if (control.signal.aborted) return;
-          const failure = { error: error.message, needsToken: error.status === 401, path };
-          setState((last) => ({ ...last, data: last.path === path ? last.data : null, ...failure }));
+          const content = await ask(path, body, control.signal);
+          isLoading = !body && !content.time_s && !content.error;
+          setState({ content, request });
+        } catch (failure) {
+          if (!control.signal.aborted) setState((last) => ({ ...last, failure }));
         }
         await pause(isLoading ? FIRST_REFRESH_MS : REFRESH_MS);
       }
     })();
     return () => control.abort();
-  }, [path]);
-  return state.path === path ? state : { ...state, data: null, missing: null };
+  }, [request]);
+  return { ...state, isOwn: state.request === request };
+}
+
+/** The content of a page. With an `error`, its `data` is the last known. */
+export function usePage(page, name) {
+  const { content, failure, isOwn } = useResponse(`pages/${page}?${new URLSearchParams({ name })}`);
+  return {
+    ...content,
+    ...(!isOwn && { data: null, missing: null }),
+    ...(failure && { error: failure.message, needsToken: failure.status === 401, missing: null }),
+  };
 }

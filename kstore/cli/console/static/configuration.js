@@ -1,12 +1,13 @@
 // The configuration of a topic or of a broker.
 
-import { ask } from "./api.js";
+import { useResponse } from "./api.js";
 import { text, withUnit } from "./format.js";
-import { html, useEffect, useState } from "./lib.js";
+import { html } from "./lib.js";
 import { Badge, Card, Table, useFilter } from "./widgets.js";
 
 function Value({ row }) {
   if (row.is_secret) return html`<i>secret</i>`;
+  if (row.isUnused) return html`<i>does not apply without the policy delete</i> <small>${row.value}</small>`;
   const meaning = withUnit(row.key, row.value);
   return meaning ? html`${meaning} <small>${row.value}</small>` : text(row.value);
 }
@@ -17,15 +18,24 @@ const CONFIGS = [
   { title: "Source", key: "source", cell: ({ source }) => (source === "default" ? source : html`<${Badge} tone="accent">${source}<//>`) },
 ];
 
-export function Configuration({ topic, broker }) {
+const DELETION_LIMIT = /^(local\.)?retention\.(ms|bytes)$/;
+
+/** `subject` has a `topic` or a `broker`. The result has `configs` and `safety`, or else an `error`. */
+export function useConfiguration(subject) {
+  const { content, failure, isOwn } = useResponse("configuration", subject);
+  return failure ? { error: failure.message } : isOwn ? content : {};
+}
+
+export const Safety = ({ configuration: { safety, error } }) => html`
+  <p id="safety" class="banner">${error ? `The configuration is unknown: ${error}` : (safety ?? "Loading…")}</p>`;
+
+export function Configuration({ configuration: { configs, error } }) {
   const [isWanted, filter] = useFilter("Filter keys");
-  const [{ configs, error }, setFound] = useState({});
-  useEffect(() => {
-    ask("configuration", { topic, broker }).then(setFound, (failure) => setFound({ error: failure.message }));
-  }, [topic, broker]);
-  if (error) return html`<p class="banner warn" role="alert">${error}</p>`;
-  const rows = configs?.filter((row) => isWanted(row.key)) ?? [];
+  const deletes = configs?.find((row) => row.key === "cleanup.policy")?.value?.includes("delete");
+  const rows = (configs ?? []).filter((row) => isWanted(row.key)).map((row) => ({ ...row, isUnused: !deletes && DELETION_LIMIT.test(row.key) }));
   return html`
     <div class="toolbar">${filter}</div>
-    <${Card}><${Table} columns=${CONFIGS} rows=${rows} id=${(row) => row.key} empty=${configs ? "No keys." : "Loading…"} /><//>`;
+    <${Card}>
+      <${Table} columns=${CONFIGS} rows=${rows} id=${(row) => row.key} empty=${configs ? "No keys." : error ? "The console keeps trying." : "Loading…"} />
+    <//>`;
 }

@@ -7,6 +7,8 @@ export const text = known(String);
 export const number = known((value) => Math.round(value).toLocaleString("en-US"));
 export const rate = known((value) => (value > 0 && value < 10 ? value.toFixed(1) : number(value)));
 export const short = known(new Intl.NumberFormat("en-US", { notation: "compact", maximumSignificantDigits: 3 }).format);
+/** A figure to which unknown parts may add. */
+export const atLeast = (value, isComplete) => (isComplete ? number(value) : value ? `≥ ${number(value)}` : UNKNOWN);
 export const count = (value, noun) => `${number(value)} ${noun}${value === 1 ? "" : "s"}`;
 export const clock = (seconds) => new Date(1000 * seconds).toLocaleTimeString("en-GB", { timeZone: "UTC" });
 
@@ -32,14 +34,14 @@ const LONG_MAX = "9223372036854775807";
 
 /** The meaning of a configured number, such as "7 days" or "1.0 GiB". Null if the number says it already. */
 export function withUnit(key, value) {
-  const isTime = key.endsWith(".ms");
+  const milliseconds = Number(value) * { ms: 1, minutes: 60000, hours: 3600000 }[key.split(".").at(-1)];
   if (!/^-?\d+$/.test(value ?? "")) return null;
   if (value === LONG_MAX) return "no limit";
-  if (value === "-1" && /retention\.(ms|bytes)$/.test(key)) return "no limit";
+  if (value === "-1" && /retention\.(ms|minutes|hours|bytes)$/.test(key)) return "no limit";
   if (key.endsWith(".bytes")) return Number(value) >= 1024 ? size(Number(value)) : null;
-  const unit = isTime && TIME_UNITS.find(([, milliseconds]) => Number(value) >= milliseconds);
+  const unit = TIME_UNITS.find(([, length]) => milliseconds >= length);
   if (!unit) return null;
-  const amount = Number((Number(value) / unit[1]).toFixed(1));
+  const amount = Number((milliseconds / unit[1]).toFixed(1));
   return `${amount.toLocaleString("en-US")} ${unit[0]}${amount === 1 ? "" : "s"}`;
 }
 

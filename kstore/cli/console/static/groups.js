@@ -1,15 +1,16 @@
 // The list of the consumer groups, one group, and the open transactions that hold their members back.
 
-import { count, duration, link, number, rate, text } from "./format.js";
+import { atLeast, count, duration, link, number, rate, text } from "./format.js";
 import { html } from "./lib.js";
 import { PARTITION, TOPIC, partitionId } from "./overview.js";
 import { Plot } from "./plot.js";
-import { Badge, Card, Field, Table, Tile, numeric, useFilter } from "./widgets.js";
+import { Badge, Card, Field, Table, Tile, minor, numeric, useFilter } from "./widgets.js";
 import { Write } from "./write.js";
 
 // A lag that changes by less per second is steady.
 const STEADY = 0.5;
 const SHOWN_PARTITIONS = 12;
+const NONE_KNOWN = "No group is known, but some may be missing.";
 
 const State = ({ state }) => html`<${Badge} tone=${{ Stable: "good", Empty: "" }[state] ?? "warn"}>${state || "Unknown"}<//>`;
 
@@ -22,11 +23,11 @@ function Trend({ trend }) {
 const GROUPS = [
   { title: "Group", key: "group", cell: (row) => html`<a href=${link("groups", row.group)}>${row.group}</a>` },
   { title: "State", key: "state", cell: State },
-  { title: "Protocol", key: "type" },
-  numeric("Members", "members"),
+  minor({ title: "Protocol", key: "type" }),
+  minor(numeric("Members", "members")),
   numeric("Lag", "lag"),
-  { title: "Trend", key: "trend", hint: "In the last minute", right: true, cell: Trend },
-  numeric("No commit", "uncommitted", number, "Partitions without a commit. All their records count as lag"),
+  minor({ title: "Trend", key: "trend", hint: "In the last minute", right: true, cell: Trend }),
+  minor(numeric("No commit", "uncommitted", number, "Partitions without a commit. All their records count as lag")),
 ];
 
 const TRANSACTIONS = [
@@ -41,10 +42,10 @@ const TRANSACTIONS = [
 const LAGS = [
   TOPIC,
   PARTITION,
-  numeric("Committed", "committed", (offset) => (offset == null ? "no commit" : number(offset))),
-  numeric("End offset", "end_offset"),
+  { ...numeric("Committed", "committed"), cell: (row) => (row.committed == null && row.lag != null ? "no commit" : number(row.committed)) },
+  minor(numeric("End offset", "end_offset")),
   numeric("Lag", "lag"),
-  { title: "Member", key: "member" },
+  minor({ title: "Member", key: "member" }),
 ];
 
 // A share group commits nothing. All records below its start offset are finished.
@@ -76,16 +77,16 @@ const Reset = ({ group, topics }) => html`
 
 export function TopicGroups({ data }) {
   const columns = GROUPS.filter(({ key }) => key !== "trend").map((each) => (each.key === "lag" ? { ...each, title: "Lag in this topic" } : each));
-  return html`<${Card}><${Table} columns=${columns} rows=${data.groups} id=${(row) => row.group} empty="No group reads this topic." /><//>`;
+  return html`<${Card}><${Table} columns=${columns} rows=${data.groups} id=${(row) => row.group} empty=${data.has_all_groups ? "No group reads this topic." : NONE_KNOWN} /><//>`;
 }
 
 export function Groups({ data }) {
   const [isWanted, filter] = useFilter("Filter groups");
   const rows = data.groups.filter((row) => isWanted(row.group));
   return html`
-    <h1>Groups <small>${number(rows.length)}</small></h1>
+    <h1>Groups <small>${atLeast(rows.length, data.has_all_groups)}</small></h1>
     <div class="toolbar">${filter}</div>
-    <${Card}><${Table} columns=${GROUPS} rows=${rows} id=${(row) => row.group} empty="No groups." /><//>
+    <${Card}><${Table} columns=${GROUPS} rows=${rows} id=${(row) => row.group} empty=${data.has_all_groups ? "No groups." : NONE_KNOWN} /><//>
     <${Transactions} rows=${data.transactions} />`;
 }
 
@@ -106,5 +107,5 @@ export function Group({ data, mayWrite }) {
     ${data.transactions.length > 0 && html`<${Transactions} rows=${data.transactions} />`}
     <${Plot} key="plot" label="Lag" history=${data.history} tone="second" />
     <${Card} key="lags" title="Partitions"><${Table} columns=${data.type === "Share" ? SHARE_LAGS : LAGS} rows=${data.rows} id=${partitionId} empty="No commits and no assignments." /><//>
-    <${Card} key="members" title="Members"><${Table} columns=${MEMBERS} rows=${data.member_rows} id=${(row) => row.id} empty="No members." /><//>`;
+    <${Card} key="members" title="Members"><${Table} columns=${MEMBERS} rows=${data.member_rows} id=${(row) => row.id} empty=${data.members == null ? "The members are unknown." : "No members."} /><//>`;
 }

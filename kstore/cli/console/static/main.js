@@ -1,6 +1,6 @@
 // The frame around the pages. The address names the page: #/topics/NAME/TAB?PARAMETERS.
 
-import { setToken, usePage } from "./api.js";
+import { getToken, setToken, usePage } from "./api.js";
 import { Broker } from "./broker.js";
 import { clock } from "./format.js";
 import { Group, Groups } from "./groups.js";
@@ -50,7 +50,8 @@ function TokenForm() {
   }
   return html`
     <h1>This console needs its token</h1>
-    ${sessionStorage.getItem("token") && html`<p class="banner bad" role="alert">The token is wrong.</p>`}
+    ${getToken() && html`<p class="banner bad" role="alert">The token is wrong, or from an earlier start.</p>`}
+    <p>Open the address that <code>kstore console</code> has printed, or enter the token from its file.</p>
     <form class="toolbar" onSubmit=${submit}>
       <${Field} label="Token" wide><input name="token" type="password" pattern="[ -~]+" required autofocus /><//>
       <button class="primary">Open</button>
@@ -61,13 +62,17 @@ function Content({ route, content }) {
   const { data, error, missing, notices = [], time_s } = content;
   if (content.needsToken) return html`<${TokenForm} />`;
   return html`
-    <div role="alert">
+    <div role="alert" class=${error && "sticky"}>
       ${error && html`<p class="banner bad">${error}${data && ` These figures are from ${clock(time_s)} UTC.`}</p>`}
       ${!error && notices.map((notice) => html`<p class="banner warn">${notice}</p>`)}
     </div>
     ${data
-      ? html`<${PAGES[route.page]} key=${route.name} data=${data} tab=${route.tab} parameters=${route.parameters} mayWrite=${content.may_write} />`
-      : html`<p class="empty">${missing ?? (error ? "The console keeps trying." : "Loading…")}</p>`}`;
+      ? html`
+        <div class=${error && "stale"}>
+          <${PAGES[route.page]} key=${route.name} data=${data} isStale=${Boolean(error)} tab=${route.tab} parameters=${route.parameters}
+            mayWrite=${content.may_write} />
+        </div>`
+      : html`<p class="empty">${error ? "The console keeps trying." : (missing ?? "Loading…")}</p>`}`;
 }
 
 function Console() {

@@ -1,6 +1,6 @@
 // Is the cluster well, how fast does it run, and how much do its groups lag?
 
-import { count, link, named, number, rate, size, text, time } from "./format.js";
+import { atLeast, count, link, named, number, rate, size, text, time } from "./format.js";
 import { html } from "./lib.js";
 import { Plot } from "./plot.js";
 import { Badge, Card, Meter, Table, Tile, numeric } from "./widgets.js";
@@ -19,13 +19,21 @@ export const REPLICAS = {
   }),
 };
 
+/** The words for the state of a broker, and their tone. */
+export function brokerState({ alive, troubles }, isStale) {
+  if (!alive) return ["down or hung", "bad"];
+  if (isStale) return ["unknown", ""];
+  if (!troubles.length) return ["up", "good"];
+  return [`up, but: ${troubles.map((each) => each.title).join(", ")}`, troubles.some((each) => each.tone === "bad") ? "bad" : "warn"];
+}
+
 const BROKERS = [
   { title: "Broker", key: "broker", cell: (row) => html`<a href=${link("brokers", row.broker)}>Broker ${row.broker}</a>` },
   {
     title: "State",
     key: "alive",
     cell: (row) => html`
-      <${Badge} tone=${row.alive ? "good" : "bad"}>${row.alive ? "up" : "down or hung"}<//>
+      <${Badge} tone=${row.state[1]}>${row.state[0]}<//>
       ${row.alive && row.controls && html`<${Badge} tone="accent">controller<//>`}`,
   },
   { title: "Address", key: "address" },
@@ -131,10 +139,18 @@ function controllerDetail({ controller, quorum }) {
   return controller == null ? "no controller" : `${quorum ? "node" : "broker"} ${controller} is the controller`;
 }
 
+function lagDetail({ lag, group_count, has_all_groups }) {
+  if (!group_count && !has_all_groups) return "the groups are unknown";
+  return `in ${count(group_count, "group")}${lag == null ? ", partly unknown" : ""}`;
+}
+
 /** The worst fault, and its tone. */
-function verdict(data, down) {
+function verdict(data, down, isStale) {
   const worst = (tone) => data.problems.find((each) => each.tone === tone);
+  const cutOff = data.brokers.find((row) => row.troubles.some((each) => each.title === "Cut off"));
   if (down === data.brokers.length) return ["Unreachable", "bad"];
+  if (isStale) return ["Unknown", ""];
+  if (cutOff) return [`Broker ${cutOff.broker} cut off`, "bad"];
   if (data.offline) return ["Partitions offline", "bad"];
   if (data.under_min_isr) return ["Writes refused", "bad"];
   if (data.controller == null) return ["No controller", "bad"];
@@ -145,31 +161,32 @@ function verdict(data, down) {
   return data.problems_unknown.length ? ["In sync, rest unknown", ""] : ["Healthy", "good"];
 }
 
-export function Overview({ data }) {
+export function Overview({ data, isStale }) {
   const down = data.brokers.filter((each) => !each.alive).length;
-  const [state, tone] = verdict(data, down);
-  const isLagPartial = data.lag !== data.known_lag;
+  const [state, tone] = verdict(data, down, isStale);
+  const isKnown = !isStale && down < data.brokers.length;
+  const brokers = data.brokers.map((row) => ({ ...row, state: brokerState(row, isStale) }));
   return html`
     <h1>Overview <small>cluster ${data.cluster_id}</small></h1>
     <dl class="tiles">
-      <${Tile} label="State" value=${state} tone=${tone} detail=${stateDetail(data)} />
-      <${Tile} label="Brokers" value="${data.brokers.length - down} of ${data.brokers.length}" detail=${controllerDetail(data)} />
+      <${Tile} label="State" value=${state} tone=${tone} detail=${isKnown ? stateDetail(data) : "the state of the partitions is unknown"} />
+      <${Tile} label="Brokers" value="${number(isStale && !down ? null : brokers.length - down)} of ${brokers.length}"
+        detail=${isKnown && controllerDetail(data)} />
       <${Tile} label="Topics" value=${number(data.topic_count)}
         detail="${count(data.partition_count - data.internal_partition_count, "partition")}, without internal ones" />
       <${Tile} label="Records per second" value=${rate(data.records_per_s)} detail="without internal topics" />
-      <${Tile} label="Lag" value="${isLagPartial ? "≥ " : ""}${number(data.known_lag)}"
-        detail="in ${count(data.group_count, "group")}${isLagPartial ? ", partly unknown" : ""}" />
+      <${Tile} label="Lag" value=${atLeast(data.known_lag, data.lag != null)} detail=${lagDetail(data)} />
     </dl>
-    <${Card} title="Brokers"><${Table} columns=${BROKERS} rows=${data.brokers} id=${(row) => row.broker} /><//>
+    <${Card} title="Brokers"><${Table} columns=${BROKERS} rows=${brokers} id=${(row) => row.broker} /><//>
+    ${data.problems.length + data.problems_unknown.length > 0 && html`<${Problems} rows=${data.problems} unknown=${data.problems_unknown} />`}
     <div class="columns">
       <${Plot} label="Records per second" history=${data.rate_history} />
       <${Plot} label="Lag of all groups" history=${data.lag_history} tone="second" />
     </div>
-    ${data.problems.length + data.problems_unknown.length > 0 && html`<${Problems} rows=${data.problems} unknown=${data.problems_unknown} />`}
     <div class=${data.partitions.length || data.moves.length ? "" : "columns"}>
       <${Card} title="Partitions offline or out of sync">
         <${Table} columns=${FAILING} rows=${data.partition_groups} id=${(row) => `${row.topic} ${row.state} ${row.cause}`}
-          empty="All partitions have a leader and are in sync." />
+          empty=${isKnown ? "All partitions have a leader and are in sync." : "Unknown."} />
       <//>
       <${Card} title="Moves in progress">
         ${data.moves.length > 0 && html`<${AllMoves} moves=${data.moves} />`}

@@ -1,11 +1,12 @@
 // The list of the topics, and one topic with its records, partitions, groups and configuration.
 
-import { Configuration } from "./configuration.js";
-import { count, duration, link, number, rate, size } from "./format.js";
+import { Configuration, Safety, useConfiguration } from "./configuration.js";
+import { atLeast, count, duration, link, number, rate, size } from "./format.js";
 import { TopicGroups } from "./groups.js";
 import { html, useState } from "./lib.js";
 import { PARTITION, REPLICAS, TOPIC } from "./overview.js";
 import { Plot } from "./plot.js";
+import { showPresentRecords } from "./records/address.js";
 import { Records } from "./records/page.js";
 import { Badge, Card, Field, Table, Tile, numeric, useFilter } from "./widgets.js";
 import { Write, numberOrNull } from "./write.js";
@@ -57,7 +58,7 @@ function produceRequest(topic, { key, value, headers, partition, tombstone }) {
 }
 
 const Produce = ({ topic }) => html`
-  <${Write} title="Produce a record" action="produce" request=${(form) => produceRequest(topic, form)}>
+  <${Write} title="Produce a record" action="produce" onChange=${showPresentRecords} request=${(form) => produceRequest(topic, form)}>
     <${Field} label="Key"><input name="key" placeholder="none" /><//>
     <${Field} label="Partition"><input name="partition" type="number" min="0" placeholder="by the key" /><//>
     <${Field} label="Value" wide><textarea name="value" rows="6" /><//>
@@ -94,6 +95,7 @@ const TABS = {
 
 export function Topic({ data, tab, parameters, mayWrite }) {
   const { topic } = data;
+  const configuration = useConfiguration({ topic });
   const current = Object.hasOwn(TABS, tab) ? tab : "records";
   const groups = data.groups.length > 0 && html`<a href=${link("topics", topic, "groups")}>with their lag</a>`;
   return html`
@@ -102,7 +104,7 @@ export function Topic({ data, tab, parameters, mayWrite }) {
       <span class="spring" />
       ${mayWrite && html`
         <${Produce} topic=${topic} />
-        <${Write} title="Empty the topic" action="empty" request=${() => ({ topic })} isDangerous />`}
+        <${Write} title="Empty the topic" action="empty" onChange=${showPresentRecords} request=${() => ({ topic })} isDangerous />`}
     </div>
     <dl class="tiles">
       <${Tile} label="Records" value=${number(data.records)} detail="counted by offsets" />
@@ -113,11 +115,12 @@ export function Topic({ data, tab, parameters, mayWrite }) {
       <${Tile} label="Records per second" value=${rate(data.rate)} />
       <${Tile} label="Partitions" value=${number(data.partitions)} tone=${data.failing ? "bad" : ""}
         detail=${faults(data) || `${count(data.replicas, "replica")} each`} />
-      <${Tile} label="Groups" value=${number(data.groups.length)} detail=${groups} />
+      <${Tile} label="Groups" value=${atLeast(data.groups.length, data.has_all_groups)} detail=${groups} />
     </dl>
+    <${Safety} configuration=${configuration} />
     <nav class="tabs" aria-label="Topic">
       ${Object.entries(TABS).map(([name, [title]]) => html`
         <a href=${link("topics", topic, name)} aria-current=${name === current ? "page" : null}>${title}</a>`)}
     </nav>
-    <${TABS[current][1]} topic=${topic} data=${data} parameters=${parameters} />`;
+    <${TABS[current][1]} topic=${topic} data=${data} parameters=${parameters} configuration=${configuration} />`;
 }

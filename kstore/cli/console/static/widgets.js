@@ -21,6 +21,11 @@ export const Field = ({ label, wide, children }) => html`<label class=${wide ? "
 /** A column of numbers. */
 export const numeric = (title, key, format = number, hint) => ({ title, key, hint, right: true, cell: (row) => format(row[key]) });
 
+/** A phone leaves this column out, so that the important ones fit. */
+export const minor = (column) => ({ ...column, isMinor: true });
+
+const classOf = ({ right, isMinor }) => `${right ? "right" : ""} ${isMinor ? "minor" : ""}`;
+
 function compare(one, other) {
   if (typeof one === "string" || typeof other === "string") return collator.compare(one ?? "", other ?? "");
   return (one ?? -1) - (other ?? -1);
@@ -40,10 +45,10 @@ export function Table({ columns, rows, id, empty }) {
   const sortBy = ({ key, right }) => setOrder({ key, sign: key === order.key ? -order.sign : right ? -1 : 1 });
   const direction = ({ key }) => (key !== order.key ? null : order.sign > 0 ? "ascending" : "descending");
   const heading = (column) => html`
-    <th scope="col" class=${column.right && "right"} aria-sort=${direction(column)} title=${column.hint}>
+    <th scope="col" class=${classOf(column)} aria-sort=${direction(column)} title=${column.hint}>
       <button onClick=${() => sortBy(column)}>${column.title}</button>
     </th>`;
-  const cell = (row, column) => html`<td class=${column.right && "right"}>${column.cell ? column.cell(row) : text(row[column.key])}</td>`;
+  const cell = (row, column) => html`<td class=${classOf(column)}>${column.cell ? column.cell(row) : text(row[column.key])}</td>`;
   return html`
     <div class="scroll">
       <table>

@@ -19,6 +19,9 @@ export function go(address) {
   else location.hash = address;
 }
 
+/** Reads the records again, up to the present ends. */
+export const showPresentRecords = () => go(location.hash.replace(/&ends=[^&]*|\bends=[^&]*&?/, ""));
+
 export const withDefaults = (parameters) => ({ ...DEFAULTS, ...parameters });
 
 /** The fields of the requests. The server names a wrong one. */

@@ -2,6 +2,7 @@
 //
 // The partitions are merged by time. A match is `waiting` until all partitions are read back to its time.
 
+import { BAD_REQUEST } from "../api.js";
 import { PAGE, Reading, newestFirst } from "./reading.js";
 
 // The windows grow and shrink, so that a step takes between these times.
@@ -21,7 +22,7 @@ function unreadTime({ start, position, edge, waiting }) {
 
 const shouldRead = (range) => unreadTime(range) > (range.waiting[0]?.timestamp ?? -Infinity);
 
-class Backward extends Reading {
+export class Backward extends Reading {
   from = "beginning";
   moreTitle = "Older records";
   /** The number of offsets in all windows of a step. */
@@ -39,7 +40,8 @@ class Backward extends Reading {
   }
 
   get done() {
-    return this.sum(({ position, end, waiting }) => end - position - waiting.length);
+    // An offset counts only when its match is listed, so that a search does not look finished too early.
+    return this.sum(({ position, end, waiting }) => end - Math.max(position, ...waiting.map((each) => each.offset + 1)));
   }
 
   async step(limit) {
@@ -81,26 +83,14 @@ class Backward extends Reading {
   }
 }
 
-/** Begins at the `ends` of the address, such as 900.60.540 for three partitions, or else at the present ones. */
-export class Latest extends Backward {
-  async locate() {
-    const { ends } = this.query;
-    if (ends && !/^[\d.]+$/.test(ends)) throw new Error(`The ends in the address must be offsets such as 900.60, not "${ends}".`);
-    await super.locate();
-    const [offsets, presentTotal] = [ends ? ends.split(".").map(Number) : [], this.total];
-    for (const [partition, range] of this.ranges) {
-      if (ends) range.position = range.end = Math.max(range.start, Math.min(range.end, offsets[partition] ?? 0));
-      else offsets[partition] = range.end;
-    }
-    this.newer = presentTotal - this.total;
-    if (this.total) this.ends = offsets.join(".");
-  }
-}
-
 /** The record at one offset, or none. */
 export class Single extends Backward {
+  keepsEnds = false;
+
   async locate() {
-    if (!/^\d+$/.test(this.query.place)) throw new Error(`The offset must be a whole number, not "${this.query.place ?? ""}".`);
+    if (!/^\d+$/.test(this.query.place)) {
+      throw Object.assign(new Error(`The offset must be a whole number, not "${this.query.place ?? ""}".`), { status: BAD_REQUEST });
+    }
     await super.locate();
   }
 

@@ -1,11 +1,12 @@
 // Reads from old to new: up to the present end, or for ever.
 
-import { pause } from "../api.js";
+import { ask, pause } from "../api.js";
 import { PAGE, Reading, newestFirst } from "./reading.js";
 
 const KEPT_WHILE_FOLLOWING = 500;
 const MAX_BEHIND = 2000;
 const FOLLOW_PAUSE_MS = 250;
+const NO_LEADER = "No leader sends the remaining records at the moment.";
 
 export class Forward extends Reading {
   from = this.query.place ?? this.query.start;
@@ -25,13 +26,29 @@ export class Forward extends Reading {
   async step(limit) {
     const open = [...this.ranges.values()].filter((range) => range.position < range.end);
     const { records, hasMoved } = await this.advance(open, Math.min(PAGE, limit));
-    if (!hasMoved) throw new Error("No leader sends the remaining records at the moment.");
+    if (!hasMoved) throw new Error(NO_LEADER);
     this.records = [...this.records, ...records.filter((each) => each.offset < this.ranges.get(each.partition).end)];
   }
 }
 
+/** The places of all matches in the ranges of a reading, without their content. */
+export async function allPlaces({ query, ranges }, signal, onCount) {
+  const places = [];
+  let open = [...ranges.values()].filter(({ start, end }) => start < end).map(({ partition, start }) => [partition, start]);
+  while (open.length) {
+    const { records, positions } = await ask("records", { ...query, positions: open }, signal);
+    places.push(...records.filter((each) => each.offset < ranges.get(each.partition).end).map(({ partition, offset }) => ({ partition, offset })));
+    const reached = new Map([...open, ...positions]);
+    if (open.every(([partition, position]) => reached.get(partition) === position)) throw new Error(NO_LEADER);
+    open = [...reached].filter(([partition, position]) => position < ranges.get(partition).end);
+    onCount(places.length);
+  }
+  return places;
+}
+
 export class Following extends Forward {
   from = "latest";
+  keepsEnds = false;
   hasMore = true;
   moreTitle = null;
   skipped = 0;

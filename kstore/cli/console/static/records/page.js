@@ -1,36 +1,50 @@
 // The records of a topic: the form, the progress, the reasons for missing records, and the list.
 
 import { count, named, number, time } from "../format.js";
-import { html, useLayoutEffect, useMemo, useState } from "../lib.js";
-import { addressOf, queryOf } from "./address.js";
-import { Latest, Single } from "./backward.js";
+import { html, useEffect, useLayoutEffect, useMemo, useState } from "../lib.js";
+import { addressOf, queryOf, showPresentRecords } from "./address.js";
+import { Backward, Single } from "./backward.js";
 import { Download, jsonLines } from "./download.js";
 import { Form } from "./form.js";
-import { Following, Forward } from "./forward.js";
+import { Following, Forward, allPlaces } from "./forward.js";
 import { PAGE } from "./reading.js";
 import { Record } from "./record.js";
 
 const SHOWN_TRANSACTIONS = 3;
 
 function newReading(query, onChange) {
-  const Kind = query.follow ? Following : query.start === "latest" ? Latest : query.start === "record" ? Single : Forward;
+  const Kind = query.follow ? Following : query.start === "latest" ? Backward : query.start === "record" ? Single : Forward;
   return new Kind(query, onChange);
 }
 
-function Progress({ reading, onContinue }) {
-  const { query, records, done, total, isRunning } = reading;
+/** The name of a file and its button say whether it has all records. */
+function Downloads({ reading, records }) {
+  const { query, hasMore, isWhole } = reading;
+  const isAll = !hasMore && isWhole && !reading.undecoded;
+  const name = (isComplete) => `${query.topic}${isComplete ? "" : "-part"}.jsonl`;
+  const readAll = async (signal, onCount) => jsonLines(query, await allPlaces(reading, signal, onCount), signal);
+  return html`
+    <${Download} key="listed" name=${name(isAll)} read=${(signal) => jsonLines(query, records, signal)}>
+      Download ${isAll ? count(records.length, "record") : `only the ${number(records.length)} listed`}
+    <//>
+    ${hasMore && isWhole && !query.follow && html`
+      <${Download} key="all" name=${name(!reading.undecoded)} read=${readAll}>Download all ${reading.hasConditions ? "matches" : "records"}<//>`}`;
+}
+
+function Progress({ reading, records, onContinue }) {
+  const { query, done, total, isRunning } = reading;
   const found = count(records.length, reading.hasConditions ? "matching record" : "record");
   const skipped = reading.skipped > 0 && `, ${count(reading.skipped, "offset")} skipped to keep up`;
   const detail = query.follow ? skipped : `, ${number(done)} of ${count(total, "offset")} read`;
-  const state = isRunning ? (query.follow ? "Following" : "Reading") : reading.hasMore ? "Paused" : "Complete";
+  const state = isRunning ? (query.follow ? "Following" : "Reading") : reading.hasMore ? "Paused" : reading.isWhole ? "Complete" : "Incomplete";
+  const note = state === "Paused" && !query.follow && reading.hasConditions && ". More may match";
   return html`
     <div class="toolbar">
       ${!query.follow && html`<progress value=${reading.hasMore ? done : 1} max=${reading.hasMore ? total || 1 : 1} aria-label="Offsets read" />`}
-      <span id="progress">${state}: ${found}${detail}</span>
+      <span id="progress">${state}: ${found}${detail}${note}</span>
       ${reading.hasMore && html`<button onClick=${isRunning ? () => reading.stop() : onContinue}>${isRunning ? "Stop" : "Continue"}</button>`}
       <span class="spring" />
-      ${records.length > 0 && html`
-        <${Download} name="${query.topic}.jsonl" read=${() => jsonLines(query, records)}>Download ${count(records.length, "record")}<//>`}
+      ${records.length > 0 && html`<${Downloads} reading=${reading} records=${records} />`}
     </div>`;
 }
 
@@ -64,9 +78,21 @@ function emptyText({ isRunning, hasMore, hasConditions, query }) {
   return query.start === "record" ? `No record at offset ${query.place}. It may be deleted, compacted or not committed.` : "No records.";
 }
 
+/** The number of readable offsets that the topic has gained since the ends of the reading. */
+function countNewer({ keepsEnds, ranges, query }, { rows, transactions }) {
+  if (!keepsEnds || !ranges) return 0;
+  const held = new Map(query.uncommitted ? [] : transactions.map((each) => [each.partition, each.first_offset]));
+  const newer = ({ partition, end_offset }) => (held.get(partition) ?? end_offset ?? 0) - (ranges.get(partition)?.end ?? Infinity);
+  return rows.reduce((sum, row) => sum + Math.max(0, newer(row)), 0);
+}
+
 export function Records({ topic, data, parameters }) {
   const [, redraw] = useState();
-  const reading = useMemo(() => newReading(queryOf(topic, parameters), () => redraw({})), [parameters]);
+  const [attempt, retry] = useState();
+  const reading = useMemo(() => newReading(queryOf(topic, parameters), () => redraw({})), [parameters, attempt]);
+  useEffect(() => {
+    if (data.rows.some((row) => row.end_offset != null && reading.unreachable.includes(row.partition))) retry({});
+  }, [data]);
   useLayoutEffect(() => {
     reading.run(Math.max(PAGE, parseInt(parameters.count) || 0));
     return () => reading.stop();
@@ -81,8 +107,8 @@ export function Records({ topic, data, parameters }) {
     shown.hash = location.hash;
   }
   useLayoutEffect(() => {
-    if (reading.ends) remember({ ends: reading.ends });
-  }, [reading, reading.ends]);
+    if (reading.pins) remember(reading.pins);
+  }, [reading, reading.pins]);
 
   function readMore() {
     if (reading.isRunning) return;
@@ -91,17 +117,23 @@ export function Records({ topic, data, parameters }) {
     reading.run(wanted);
   }
 
+  const firstOffsets = new Map(data.rows.map((row) => [row.partition, row.first_offset ?? 0]));
+  const records = reading.records.filter((each) => !(each.offset < firstOffsets.get(each.partition)));
   const rows = useMemo(
-    () => reading.records.map((each) => html`<${Record} key="${each.partition}-${each.offset}" record=${each} query=${reading.query} />`),
-    [reading.records],
+    () => records.map((each) => html`<${Record} key="${each.partition}-${each.offset}" record=${each} query=${reading.query} />`),
+    [reading.records, records.length],
   );
+  const newer = countNewer(reading, data);
   return html`
     <${Form} topic=${topic} parameters=${parameters} partitionCount=${data.partitions} />
-    <${Progress} reading=${reading} onContinue=${readMore} />
+    <${Progress} reading=${reading} records=${records} onContinue=${readMore} />
     <${Notices} reading=${reading} openNow=${data.transactions} />
-    ${reading.newer > 0 && html`
+    ${newer > 0 && html`
       <p class="banner">
-        The topic has ${count(reading.newer, "newer offset")}. <a href=${addressOf(topic, { ...parameters, ends: null, count: null })}>Show the latest records</a>
+        The topic has ${count(newer, "newer offset")}.${" "}
+        <a href=${addressOf(topic, { ...shown.parameters, ends: null })} onClick=${(event) => (event.preventDefault(), showPresentRecords())}>
+          ${reading.query.start === "latest" ? "Show the latest records" : "Read up to the present end"}
+        </a>
       </p>`}
     <section class="card records" aria-label="Records">
       <div class="line heading">

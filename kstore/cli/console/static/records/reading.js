@@ -1,9 +1,10 @@
 // Reads the records of a topic step by step. It holds the offsets, so that it can stop and go on.
 
-import { ask, pause } from "../api.js";
+import { BAD_REQUEST, ask, pause } from "../api.js";
+import { time } from "../format.js";
 
 export const PAGE = 100;
-const RETRY_MS = 1000;
+const RETRY_MS = 2000;
 
 export const newestFirst = (one, other) => other.timestamp - one.timestamp || other.offset - one.offset;
 
@@ -14,13 +15,13 @@ export class Reading {
   withoutArchive = [];
   transactions = [];
   undecoded = null;
+  keepsEnds = true;
   isRunning = false;
   error = null;
   /** Partition -> its `start`, its `position`, and its `end` when the reading began. */
   ranges = null;
-  /** For the latest records: their place for the address, and the number of offsets after it. */
-  ends = null;
-  newer = 0;
+  /** The parameters with which the address shows the same records later. */
+  pins = null;
   #control = null;
 
   constructor(query, onChange) {
@@ -69,7 +70,7 @@ export class Reading {
       } catch (error) {
         if (signal.aborted) return;
         this.error = error.message;
-        if (!this.query.follow || !this.ranges) break;
+        if (error.status === BAD_REQUEST) break;
         this.onChange();
         await pause(RETRY_MS);
       }
@@ -78,9 +79,17 @@ export class Reading {
     if (!signal.aborted) this.stop();
   }
 
+  /** False if the brokers have not offered all records of the chosen range. */
+  get isWhole() {
+    return !this.unreachable.length && !this.withoutArchive.length;
+  }
+
   async locate() {
-    const { ranges, unreachable, without_archive, transactions } = await this.ask("locate", { from: this.from });
+    const { ranges, from_ms, unreachable, without_archive, transactions } = await this.ask("locate", { from: this.from });
     this.ranges = new Map(ranges.map(([partition, start, end]) => [partition, { partition, ...this.newRange(start, end) }]));
     [this.unreachable, this.withoutArchive, this.transactions] = [unreachable, without_archive, transactions];
+    const ends = [];
+    for (const [partition, , end] of ranges) ends[partition] = end;
+    if (this.keepsEnds) this.pins = { ends: this.total && !unreachable.length ? ends.join(".") : null, ...(from_ms != null && { place: time(from_ms) }) };
   }
 }

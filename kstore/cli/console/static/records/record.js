@@ -98,7 +98,7 @@ export function Record({ record, query }) {
         <span class="right">${record.partition}</span>
         <span class="right">${record.offset}</span>
         ${["key", "value"].map((part) => html`
-          <span class=${part}><${Label} data=${record[part]} /><${Preview} data=${record[part]} search=${query.search} /></span>`)}
+          <span class=${part}><${Label} data=${record[part]} /><${Preview} data=${record[part]} search=${query.search?.trim()} /></span>`)}
       </summary>
       ${isOpen && html`
         <div class="whole">
