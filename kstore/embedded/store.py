@@ -33,7 +33,7 @@ from kstore.embedded.standalone import find_topic
 from kstore.embedded.store_config import own_config, with_broker_defaults
 from kstore.embedded.topic_truncation import TopicTruncation
 from kstore.embedded.truncating import Truncation
-from kstore.errors import ConfigError, InvalidConfigError, KstoreError
+from kstore.errors import ConfigError, InvalidConfigError, InvalidPartitionsError, KstoreError
 from kstore.late_imports import load
 from kstore.log.dirs.background_work import Work
 from kstore.log.dirs.contents import has_partition, partitions_in
@@ -341,12 +341,22 @@ class LogStore(Closable):
             with suppress(KstoreError):  # The change has been made, even if the partition is offline.
                 warn_of_large_segments(f"topic {topic}", self.log(topic)._config)
 
-    def grow(self, topic: str, partitions: int) -> None:
+    def grow(self, topic: str, partitions: int, *, force: bool = False) -> None:
         """Adds partitions to a topic, so that it has `partitions` in total.
 
         Raises UnknownTopicOrPartitionError if the topic does not exist, and InvalidPartitionsError for an invalid
         count, such as one that adds no partition.
+
+        A compacted topic with records needs `force=True`. Most keys move to other partitions, so their old values
+        would never be replaced or deleted.
         """
+        if not force and partitions > (count := self.topics.get(topic, partitions)):
+            logs = (self.log(topic, number) for number in range(count))
+            if any(log._config.compact and log.end_offset > log.start_offset for log in logs):
+                raise InvalidPartitionsError(
+                    f"{topic} is compacted and has records, whose keys would move to other partitions; copy the"
+                    " records into a new topic, or pass force=True"
+                )
         self._host.change(
             lambda image: grow_topic(
                 find_topic(image, topic), count=partitions, assignments=None, placement=self._host.topics.placement()

@@ -49,9 +49,19 @@ class KnownModule(Loader):
         module.__spec__ = self._spec
 
 
-# The fixtures that lead to a broker, and the modules that they need in the test's process.
-FIXTURES = frozenset(("kstore_broker", "kstore_options"))
-MODULES = ("ephemeral", "child.process", "child.logs", "comparison.difference", "record_files")
+# A module that is imported under pyfakefs keeps its fake `os` for all later tests. So these are imported before.
+FAKE_FILE_FIXTURES = frozenset(("fs", "fs_class", "fs_module", "fs_session"))
+MODULES = (
+    "ephemeral",
+    "nodes",
+    "snapshot",
+    "secured",
+    "child.logs",
+    "comparison.difference",
+    "record_files",
+    "web.token_issuer",
+)
+
 DEFAULTS: dict[str, Any] = {"process": True}
 
 # The open brokers of all fixtures, and among them the one of the session.
@@ -73,12 +83,16 @@ def pytest_configure(config: "pytest.Config") -> None:
     )
 
 
-@pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_setup(item: "pytest.Item") -> Iterator[None]:
-    # Under another fixture of the test, these modules could import a fake, such as the `os` of pyfakefs, and keep it.
-    if not FIXTURES.isdisjoint(getattr(item, "fixturenames", ())):
+def pytest_collection_finish(session: "pytest.Session") -> None:
+    used = {name for item in session.items for name in getattr(item, "fixturenames", ())}
+    if used & FAKE_FILE_FIXTURES and any("kstore" in name for name in used):
         for name in MODULES:
-            load(f"kstore.testing.{name}")
+            with contextlib.suppress(ImportError):  # Its extra is not installed, so no test can use it.
+                load(f"kstore.testing.{name}")
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_setup() -> Iterator[None]:
     for broker in _shared:
         broker._start_again()
     with _failing_if_the_child_dies():

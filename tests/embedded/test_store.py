@@ -8,6 +8,7 @@ import pytest
 from kafka.partitioner.default import murmur2 as kafka_murmur2
 
 import kstore
+from kstore.errors import InvalidPartitionsError
 from tests.embedded.programs import run_program
 from tests.fix_broker import StartBroker
 
@@ -254,3 +255,13 @@ def test_one_tend_applies_retention_to_all_partitions(tmp_path: Path) -> None:
         clock.advance(hours=1)
         store.tend()
         assert [log.start_offset for log in logs] == [1] * 100
+
+
+def test_compacted_topic_with_records_grows_only_by_force(store: kstore.LogStore) -> None:
+    store.create("users", cleanup_policy="compact")
+    store.grow("users", 2)
+    store.log("users", 1).append(b"value", key=b"key")
+    with pytest.raises(InvalidPartitionsError, match="force=True"):
+        store.grow("users", 3)
+    store.grow("users", 3, force=True)
+    assert store.topics == {"users": 3}

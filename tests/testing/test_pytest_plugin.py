@@ -68,6 +68,22 @@ def test_each_xdist_worker_has_a_broker(tmp_path):
     assert len(list(tmp_path.glob("127.0.0.1:*"))) == 2, output
 
 
+@pytest.mark.extended
+def test_modules_are_imported_before_a_fake_file_system(tmp_path):
+    source = (
+        "import pytest, sys\n"
+        "@pytest.fixture\n"
+        "def fs(): return set(sys.modules)\n"
+        "def test_use(fs, kstore_broker):\n"
+        "    kstore_broker.fill('t', ['a'])\n"
+        "    kstore_broker.assert_topic('t', ['a'])\n"
+        "    kstore_broker.restore(kstore_broker.snapshot())\n"
+        "    assert [name for name in sys.modules.keys() - fs if name.startswith('kstore')] == []\n"
+    )
+    output = run_pytest(tmp_path, source)
+    assert output.splitlines()[-1].startswith("1 passed in"), output
+
+
 RESTORING_SUITE = """
 import ctypes, logging, signal, sys
 from unittest import mock

@@ -228,7 +228,7 @@ WORDINGS: Mapping[str, Wording] = {
         "One copy",
         "warn",
         "The loss of one disk can lose acknowledged records of these topics. Add replicas with `kstore topics reassign"
-        " TOPIC --brokers IDS --copies 3 --execute`. Raise the min ISR with `kstore cluster config --set"
+        " TOPIC --copies 3 --execute`. Raise the min ISR with `kstore cluster config --set"
         " min.insync.replicas=2`, or with `kstore topics alter` if the topic sets it (docs/cluster/operate.md).",
     ),
     ProblemKind.REPAIRED_RECORDS: Wording(

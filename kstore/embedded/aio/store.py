@@ -157,9 +157,9 @@ class AsyncLogStore(AsyncReadonlyStore):
         """Changes options of a topic, like `LogStore.configure`."""
         await self._writers.run(self._store.configure, topic, **options)
 
-    async def grow(self, topic: str, partitions: int) -> None:
+    async def grow(self, topic: str, partitions: int, *, force: bool = False) -> None:
         """Adds partitions to a topic, like `LogStore.grow`."""
-        await self._writers.run(self._store.grow, topic, partitions)
+        await self._writers.run(self._store.grow, topic, partitions, force=force)
 
     async def delete(self, topic: str) -> None:
         """Deletes a topic, like `LogStore.delete`."""

@@ -68,8 +68,8 @@ class Pairing:
             if (free := self._take_unused(own, expected)) is not None:
                 self._hand_over(free, reached_from | {free: expected})
                 # After a failed search they stay out, because no later one can get through them either.
-                for each, places in passed:
-                    each.taken += places
+                for candidates, places in passed:
+                    candidates.taken += places
                 return
             fitting = {each for each in own.taken if each in reached_from or self._is_pair(expected, each)}
             own.taken = [each for each in own.taken if each not in fitting]
