@@ -78,14 +78,16 @@ def test_copies_need_no_list_of_brokers(kstore, kstore_cluster):
     "line",
     [
         "topics create t -p 200000",
+        "topics create t -r 20000",
         "topics alter t -p 200000",
+        pytest.param(f"topics empty {'x' * 40_000}", id="long name"),
         "consume t --grep a{99999999999}",
         pytest.param(f"consume t --grep {'(' * 5000}{')' * 5000}", id="nested groups"),
         "consume t --from 99999999999999999999",
     ],
 )
-def test_large_argument_is_a_usage_error(kstore, line):
-    assert kstore(*line.split()).status == 2
+def test_large_argument_is_a_usage_error(run, line):
+    assert run(line).status == 2
 
 
 @pytest.mark.parametrize(("zone", "is_refused"), [("UTC0", False), ("JST-9", True), ("GMT0BST,M3.5.0/1,M10.5.0", True)])

@@ -93,7 +93,12 @@ class BrokerConnection:
         return time.monotonic() >= self._renewal_due_s
 
     def send(self, request: RequestMessage[ResponseType], version: int) -> ResponseType:
-        self._socket.sendall(self._connection.request(request, version))
+        try:
+            encoded = self._connection.request(request, version)
+        except OverflowError as error:
+            field = "".join(f" ({note})" for note in getattr(error, "__notes__", ()))
+            raise UsageError(f"a value is too large for Kafka's protocol: {error}{field}") from None
+        self._socket.sendall(encoded)
         while True:
             data = self._socket.recv(1 << 16)
             if not data:

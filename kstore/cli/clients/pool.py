@@ -17,7 +17,7 @@ from kstore.cli.clients.refusals import (
     no_broker_text,
     reason,
 )
-from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from kstore.protocol.schema import RequestMessage, ResponseType
 
@@ -124,7 +124,7 @@ class Pool:
         for address in dict.fromkeys([*self._first, *self.known.copy().values()]):
             try:
                 response = self.ask(address, request, versions)
-            except final:
+            except (UsageError, *final):
                 raise
             except CommandError as error:
                 failure = error

@@ -145,7 +145,8 @@ def test_unlimited_defaults_of_kafka_are_finite_here() -> None:
         ("log.retention.horus", "log.retention.hours"),
         ("num.partition", "num.partitions"),
         ("lisneters", "listeners"),
+        ("confluent.license.topic.replication.factor", None),
     ],
 )
-def test_a_misspelt_key_has_a_suggestion(written: str, meant: str) -> None:
+def test_a_misspelt_key_has_a_suggestion(written: str, meant: str | None) -> None:
     assert closest_key(written) == meant

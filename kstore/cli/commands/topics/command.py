@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 TIERED = "remote.storage.enable"
 POLICY = "cleanup.policy"
 # librdkafka sends no request for more.
-MAX_PARTITIONS = 100_000
+MAX_PARTITIONS, MAX_REPLICAS = 100_000, 10_000
 LIST_COLUMNS = (
     Column("TOPIC", "topic"),
     Column("PARTITIONS", "partitions", right=True),
@@ -114,7 +114,7 @@ def add_changes(group: Commands) -> None:
         "-r",
         "--replicas",
         "--replication-factor",
-        type=integer(1, 2**15 - 1),
+        type=integer(1, MAX_REPLICAS),
         metavar="N",
         help="the number of replicas of each partition (default: set by the broker)",
     )
