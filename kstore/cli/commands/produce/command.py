@@ -164,6 +164,9 @@ def run(options: argparse.Namespace) -> int:
         "linger.ms": 5,
     }
     producer = connection.producer(config)
+    # The first response may come from the bootstrap connection. librdkafka would then wait up to a second before it
+    # connects to a broker and asks for its producer id.
+    connection.metadata(producer)
     metadata = connection.metadata(producer)
     topics = metadata.topics
     if options.topic not in topics:
