@@ -70,7 +70,8 @@ def test_offsets_are_described_with_their_lag(kstore: Kstore, bootstrap: str, fi
     assert offsets == [(0, 4, 10, 6), (1, 10, 10, 0)]
     lines = kstore("groups", "describe", group, "-b", bootstrap).out.splitlines()
     assert lines[0] == f"{group}: Empty, 0 members"
-    assert lines[2].split() == [filled, "0", "4", "10", "6", "-", "-"]
+    assert lines[2].split()[:5] == [filled, "0", "4", "10", "6"]
+    assert lines[3].split() == [filled, "1", "10", "10", "0", "-", "-", "-"]
 
 
 def test_members_are_described(kstore: Kstore, bootstrap: str, filled: str, group: str) -> None:

@@ -158,15 +158,15 @@ def test_markers_of_transactions_are_no_lag_and_no_records(kstore, broker):
 @pytest.mark.parametrize(
     ("line", "value", "warning"),
     [
-        ('{"key": "k"}', None, 'line 1: a record without "value" is a tombstone'),
+        ('{"value": "v", "timestamp": 1714564800000000}', b"v", "line 1: the timestamp looks like microseconds"),
         ('{"value": null}', None, None),
         ('{"value": "v", "timestamp": 1714564800}', b"v", "line 1: the timestamp looks like seconds"),
-        ('{"value": "v", "timestamp": 0}', b"v", "line 1: timestamp 0 is replaced"),
+        ('{"value": "v", "timestamp": 0}', b"v", "line 1: a timestamp of 0 or less counts as missing"),
         ('{"value": {"a": [1.10, 1e400, "é", null]}}', '{"a":[1.10,1e400,"é",null]}'.encode(), None),
     ],
 )
 def test_doubtful_json_gets_one_warning(kstore, broker, tmp_path, line, value, warning):
-    broker.create_topic("t")
+    broker.create_topic("t", retention_ms=-1)
     (tmp_path / "lines").write_text(f"{line}\n{line}\n")
     ran = kstore("produce", "t", "--json", "-f", tmp_path / "lines")
     assert [each.value for each in broker.read("t")] == [value, value]
@@ -178,6 +178,7 @@ def test_doubtful_json_gets_one_warning(kstore, broker, tmp_path, line, value, w
 def test_the_json_of_kcat_is_read(kstore, broker, tmp_path):
     records = [TopicRecord("v", "k", [("h", "1"), ("null", None)], 5000), TopicRecord(None, None, [], 6000)]
     broker.fill("t", records)
+    broker.create_topic("copy", retention_ms=-1)
     command = ["kcat", "-C", "-e", "-q", "-J", "-b", broker.bootstrap_servers, "-t", "t"]
     (tmp_path / "lines").write_bytes(subprocess.run(command, capture_output=True, check=True, timeout=60).stdout)
     assert kstore("produce", "copy", "--json", "-f", tmp_path / "lines").status == 0

@@ -231,7 +231,13 @@ def test_header_name_is_not_cut_at_a_nul(produce):
 OLD = b'{"key": "a", "value": "new"}\n{"key": "b", "value": "old", "timestamp": 1500000000000}\n'
 
 
-@pytest.mark.parametrize("configs", [["retention.ms=1d"], ["retention.ms=1d", "cleanup.policy=compact,delete"]])
+@pytest.mark.parametrize(
+    "configs",
+    [
+        ["retention.ms=1d"],
+        pytest.param(["retention.ms=1d", "cleanup.policy=compact,delete"], marks=pytest.mark.extended),
+    ],
+)
 def test_record_that_retention_would_delete_is_not_written(produce, stored, configs):
     ran = produce(OLD, "--json", configs=configs)
     assert (ran.status, stored()) == (1, ["new"])
