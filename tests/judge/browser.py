@@ -90,6 +90,15 @@ class Browser(webdriver.Chrome):
             super().get("about:blank")
         super().get(url)
 
+    @contextmanager
+    def screen(self, width: int, height: int, *, mobile: bool = False) -> Iterator[None]:
+        metrics = {"width": width, "height": height, "deviceScaleFactor": 0, "mobile": mobile}
+        self.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
+        try:
+            yield
+        finally:
+            self.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})
+
     def _until(self, condition, what: str) -> Any:
         wait = WebDriverWait(self, TIMEOUT_S, 0.1, [StaleElementReferenceException])
         try:

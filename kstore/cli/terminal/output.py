@@ -41,7 +41,9 @@ def print_json(row: Row, out: TextIO | None = None) -> None:
 def age_text(age_ms: int) -> str:
     if (seconds := age_ms // 1000) < 90:
         return f"{seconds} s"
-    return f"{round(seconds / 60)} min" if seconds < 5400 else f"{round(seconds / 3600)} h"
+    if seconds < 5400:
+        return f"{round(seconds / 60)} min"
+    return f"{round(seconds / 3600)} h" if seconds < 3 * 86_400 else f"{round(seconds / 86_400)} d"
 
 
 def count_text(count: int, noun: str) -> str:

@@ -224,10 +224,7 @@ def test_plots_and_records_are_in_utc(browser: Browser, console: Console) -> Non
 
 
 def test_phone_shows_the_value(browser: Browser, console: Console) -> None:
-    usual = {"width": 0, "height": 0, "deviceScaleFactor": 0, "mobile": False}
-    with setting(
-        browser, "Emulation.setDeviceMetricsOverride", usual | {"width": 375, "height": 800, "mobile": True}, usual
-    ):
+    with browser.screen(375, 800, mobile=True):
         browser.get(f"{console.url}#/topics/orders")
         box = browser.find("summary .value", NAME).rect
         assert 300 < box["width"] <= 375 - box["x"]

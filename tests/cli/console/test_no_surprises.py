@@ -7,7 +7,6 @@ import json
 import signal
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -15,7 +14,7 @@ from selenium.webdriver import ActionChains, Keys
 
 from kstore.clock import ManualClock
 from kstore.server.metadata.contact import LostContact
-from tests.cli.console.test_finding import enter, setting
+from tests.cli.console.test_finding import enter
 from tests.cli.run import Ran, commit
 from tests.cli.troubles import troubled_cluster
 from tests.judge.browser import Browser, Console, running_console
@@ -59,13 +58,6 @@ def numbered(count: int) -> list[dict]:
     return [{"key": f"k{n}", "value": f"{'hit' if n % 8 == 0 else 'other'} {n}"} for n in range(count)]
 
 
-@contextmanager
-def screen(browser: Browser, width: int, height: int) -> Iterator[None]:
-    usual = {"width": 0, "height": 0, "deviceScaleFactor": 0, "mobile": False}
-    with setting(browser, "Emulation.setDeviceMetricsOverride", usual | {"width": width, "height": height}, usual):
-        yield
-
-
 def committed(run: Run) -> list[int | None]:
     return [each["committed"] for each in run("groups describe @ --json").rows[0]["offsets"]]
 
@@ -106,7 +98,7 @@ def test_second_click_on_continue_meets_the_question(browser, console, run, topi
     run("topics create @")
     run("produce @", numbered(9))
     run("groups reset-offsets @ --topic @ --to 4 --execute")
-    with screen(browser, 1280, 800):
+    with browser.screen(1280, 800):
         browser.get(f"{console.url}#/groups/{topic}")
         browser.find("button", "Reset offsets").click()
         for mistake in ("1799031337000", "20270104"):
@@ -225,7 +217,7 @@ def test_phone_shows_the_lag(browser, console, run, topic):
     run("produce @", numbered(77))
     group = f"{topic}{'x' * 40}"
     run(f"groups reset-offsets {group} --topic @ --to 0 --execute")
-    with screen(browser, 390, 800):
+    with browser.screen(390, 800):
         for page, name in (("groups", group), (f"groups/{group}", topic)):
             browser.get(f"{console.url}#/{page}")
             row = browser.find("tbody tr", name, "77")

@@ -31,7 +31,7 @@ def page(browser, kstore_cluster):
 
 
 def test_brokers_and_problems_are_on_the_first_screen_and_ids_have_their_nouns(page, browser, kstore_cluster):
-    page("overview", ".tile", "Healthy")
+    page("overview", ".tile", "One copy", "all partitions in sync")
     kstore_cluster.faults.stop_broker(down := kstore_cluster.leader("single", 0))
     page("overview", "tr", "orders under-replicated", f"broker {down} is down", "50 partitions: 0-49")
     assert browser.find(".problems").rect["y"] < min(500, browser.find(".plot").rect["y"])
@@ -54,7 +54,7 @@ def test_running_moves_show_their_progress(page, kstore, kstore_cluster, monkeyp
     words = ("topics", "reassign", "single", "--replicas", "1,2", "--execute", "-b", kstore_cluster.bootstrap_servers)
     assert kstore(*words).status == 0
     page("overview", ".all-moves", "3 partitions: 0 B of", "KiB copied")
-    page("overview", ".tile", "Healthy", "3 moves", "KiB left")
+    page("overview", ".tile", "3 moves", "KiB left")
     page("topics/single/partitions", "tr", "being added")
 
 
