@@ -121,10 +121,11 @@ class Pool:
     ) -> ResponseType:
         """Asks the brokers in turn, the last responsive one first. Raises CommandError, at once if it is `final`."""
         failure: CommandError = NoResponseError("no address is given")
+        final = (UsageError, *final)
         for address in dict.fromkeys([*self._first, *self.known.copy().values()]):
             try:
                 response = self.ask(address, request, versions)
-            except (UsageError, *final):
+            except final:
                 raise
             except CommandError as error:
                 failure = error

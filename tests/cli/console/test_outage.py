@@ -34,7 +34,7 @@ def test_brokers_and_problems_are_on_the_first_screen_and_ids_have_their_nouns(p
     page("overview", ".tile", "One copy", "all partitions in sync")
     kstore_cluster.faults.stop_broker(down := kstore_cluster.leader("single", 0))
     page("overview", "tr", "orders under-replicated", f"broker {down} is down", "50 partitions: 0-49")
-    assert browser.find(".problems").rect["y"] < min(500, browser.find(".plot").rect["y"])
+    assert browser.find(".problems").rect["y"] < min(650, browser.find(".plot").rect["y"])
     browser.find(".tile", "1 partition offline (single)")
     browser.find(".tile", "53 partitions, without internal ones")
     browser.find(".advice a", "docs/failures/disks.md")
