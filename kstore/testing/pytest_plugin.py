@@ -3,7 +3,9 @@
 import contextlib
 import sys
 from collections.abc import Callable, Iterator, Sequence
+from importlib.abc import Loader
 from importlib.machinery import ModuleSpec, PathFinder
+from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -11,6 +13,7 @@ import pytest
 import kstore
 import kstore.testing.child
 from kstore import testing
+from kstore.late_imports import load
 
 if TYPE_CHECKING:
     from kstore.testing.ephemeral import Ephemeral, EphemeralBroker, EphemeralCluster
@@ -18,15 +21,46 @@ if TYPE_CHECKING:
 
 
 class PlainImports:
-    """Finds kstore's modules before pytest does.
+    """Finds kstore's modules before pytest does, and loads none of them twice.
 
     pytest rewrites the assertions of all modules in a package with a plugin, which would take seconds in each new
-    environment.
+    environment. `patch.dict(sys.modules)` and pyfakefs remove the modules that were imported while they were active.
+    A second copy would have other classes than the brokers that are still open.
     """
 
     def find_spec(self, name: str, path: Sequence[str] | None, target: object = None) -> ModuleSpec | None:
-        return PathFinder.find_spec(name, path) if name.startswith("kstore.") else None
+        if not name.startswith("kstore."):
+            return None
+        package, _, own_name = name.rpartition(".")
+        known = vars(sys.modules[package]).get(own_name) if package in sys.modules and target is None else None
+        if isinstance(known, ModuleType) and known.__name__ == name:
+            return ModuleSpec(name, KnownModule(known))
+        return PathFinder.find_spec(name, path)
 
+
+class KnownModule(Loader):
+    def __init__(self, module: ModuleType) -> None:
+        self._module, self._spec = module, module.__spec__
+
+    def create_module(self, spec: ModuleSpec) -> ModuleType:
+        return self._module
+
+    def exec_module(self, module: ModuleType) -> None:
+        module.__spec__ = self._spec
+
+
+# A module that is imported under pyfakefs keeps its fake `os` for all later tests. So these are imported before.
+FAKE_FILE_FIXTURES = frozenset(("fs", "fs_class", "fs_module", "fs_session"))
+MODULES = (
+    "ephemeral",
+    "nodes",
+    "snapshot",
+    "secured",
+    "child.logs",
+    "comparison.difference",
+    "record_files",
+    "web.token_issuer",
+)
 
 DEFAULTS: dict[str, Any] = {"process": True}
 
@@ -47,6 +81,14 @@ def pytest_configure(config: "pytest.Config") -> None:
         "kstore(config=None, as_version=None, tiered=False, secure=False, process=True, size=3):"
         " options for kstore_broker and kstore_cluster",
     )
+
+
+def pytest_collection_finish(session: "pytest.Session") -> None:
+    used = {name for item in session.items for name in getattr(item, "fixturenames", ())}
+    if used & FAKE_FILE_FIXTURES and any("kstore" in name for name in used):
+        for name in MODULES:
+            with contextlib.suppress(ImportError):  # Its extra is not installed, so no test can use it.
+                load(f"kstore.testing.{name}")
 
 
 @pytest.hookimpl(hookwrapper=True)

@@ -148,7 +148,7 @@ class AsyncLogStore(AsyncReadonlyStore):
         return Opening(openers.run_to_end(open_store, lambda store: store._readable.close()))
 
     async def create(
-        self, topic: str, *, partitions: int = 1, exist_ok: bool = False, **options: "Unpack[LogOptions]"
+        self, topic: str, *, partitions: int | None = None, exist_ok: bool = False, **options: "Unpack[LogOptions]"
     ) -> None:
         """Creates a topic, like `LogStore.create`."""
         await self._writers.run(self._store.create, topic, partitions=partitions, exist_ok=exist_ok, **options)
@@ -157,9 +157,9 @@ class AsyncLogStore(AsyncReadonlyStore):
         """Changes options of a topic, like `LogStore.configure`."""
         await self._writers.run(self._store.configure, topic, **options)
 
-    async def grow(self, topic: str, partitions: int) -> None:
+    async def grow(self, topic: str, partitions: int, *, force: bool = False) -> None:
         """Adds partitions to a topic, like `LogStore.grow`."""
-        await self._writers.run(self._store.grow, topic, partitions)
+        await self._writers.run(self._store.grow, topic, partitions, force=force)
 
     async def delete(self, topic: str) -> None:
         """Deletes a topic, like `LogStore.delete`."""
