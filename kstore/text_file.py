@@ -44,7 +44,7 @@ def text_lines(file: BinaryIO, longest: int, encoding: str = "utf-8") -> Iterato
 
     A line that is much longer than `longest` comes in several pieces, of which the first is too long as well.
     """
-    text = io.TextIOWrapper(file, "utf-8-sig" if encoding == "utf-8" else encoding, "surrogateescape", newline="")
+    text = io.TextIOWrapper(file, encoding, "surrogateescape", newline="")
     number = 1
     for line in iter(partial(text.readline, longest + MARGIN), ""):
         if number == 1 and line[:2].encode(errors="surrogateescape") in UTF16_MARKS:
@@ -53,7 +53,7 @@ def text_lines(file: BinaryIO, longest: int, encoding: str = "utf-8") -> Iterato
             raise EncodingError(f"line {number} has a NUL character; if the file is UTF-16, save it as UTF-8")
         if NO_TEXT.search(line):
             raise _not_text(number, encoding)
-        yield line
+        yield line.removeprefix("\ufeff") if number == 1 else line
         number += line[-1] in "\r\n"
 
 

@@ -4,7 +4,9 @@ import os
 import pytest
 
 from kstore.cli.server import main as server_main
+from kstore.errors import ConfigError
 from kstore.local_path import local_path
+from kstore.server.config.server_config import ServerConfig
 from tests.cli.run import Kstore
 
 ADDRESSES = [
@@ -54,3 +56,9 @@ def test_broker_refuses_an_address(capfd) -> None:
     with pytest.raises(SystemExit, match="2"):
         server_main(["--data-dir", "standby:/srv", "--check"])
     assert "is an address" in capfd.readouterr().err
+
+
+@pytest.mark.parametrize("key", ["log.dirs", "metadata.log.dir"])
+def test_broker_refuses_an_address_in_its_configuration(key: str) -> None:
+    with pytest.raises(ConfigError, match="'s3://bucket/x' is an address"):
+        ServerConfig.from_arguments("data", 0, [f"{key}=s3://bucket/x"])

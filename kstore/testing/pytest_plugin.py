@@ -50,7 +50,6 @@ class KnownModule(Loader):
 
 
 # A module that is imported under pyfakefs keeps its fake `os` for all later tests. So these are imported before.
-FAKE_FILE_FIXTURES = frozenset(("fs", "fs_class", "fs_module", "fs_session"))
 MODULES = (
     "ephemeral",
     "nodes",
@@ -85,7 +84,7 @@ def pytest_configure(config: "pytest.Config") -> None:
 
 def pytest_collection_finish(session: "pytest.Session") -> None:
     used = {name for item in session.items for name in getattr(item, "fixturenames", ())}
-    if used & FAKE_FILE_FIXTURES and any("kstore" in name for name in used):
+    if "pyfakefs" in sys.modules and any("kstore" in name for name in used):
         for name in MODULES:
             with contextlib.suppress(ImportError):  # Its extra is not installed, so no test can use it.
                 load(f"kstore.testing.{name}")

@@ -5,9 +5,11 @@ import resource
 import signal
 import subprocess
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import pytest
+from confluent_kafka import Consumer, TopicPartition
 
 from tests.judge.java import wait_until
 
@@ -120,3 +122,11 @@ def test_group_fails_where_it_would_skip_deleted_records(kstore, kstore_broker, 
     assert "offset 12 of t-0" in ran.err
     kstore(*ran.err.split("`")[1].split()[1:], *address)
     assert kstore(*consume).out.split() == LINES[20:]
+
+
+@pytest.mark.extended
+def test_group_beyond_the_end_is_told_of_a_loss(kstore, kstore_broker, command):
+    with closing(Consumer({"bootstrap.servers": kstore_broker.bootstrap_servers, "group.id": "g"})) as consumer:
+        consumer.commit(offsets=[TopicPartition("t", 0, COUNT + 1)], asynchronous=False)
+    ran = kstore(*command[3:])
+    assert (ran.status, "has lost records" in ran.err) == (1, True)

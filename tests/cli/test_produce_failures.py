@@ -190,6 +190,16 @@ def test_no_record_follows_a_refused_one(kstore, kstore_broker, error, partition
 
 
 @pytest.mark.extended
+@pytest.mark.kstore(config={"num.partitions": "3"})
+def test_no_record_follows_a_refused_one_in_a_new_topic(kstore, kstore_broker):
+    kstore_broker.faults.error("INVALID_RECORD", api="Produce", topic="t", partition=partition_of("b", 3))
+    Path("input").write_text("a:first\n" + "b:line\n" * 50)
+    options = ["--key-separator", ":", "-Xbatch.num.messages=2", "-b", kstore_broker.bootstrap_servers]
+    ran = kstore("produce", "t", "-f", "input", *options)
+    assert (ran.status, [each.value for each in kstore_broker.read("t")]) == (1, [b"first"])
+
+
+@pytest.mark.extended
 def test_slow_broker_gets_more_time_than_the_timeout(kstore, kstore_broker):
     kstore_broker.create_topic("t")
     kstore_broker.faults.delay(0.1, api="Produce", times=None)
@@ -242,6 +252,15 @@ def test_record_that_retention_would_delete_is_not_written(produce, stored, conf
     ran = produce(OLD, "--json", configs=configs)
     assert (ran.status, stored()) == (1, ["new"])
     assert re.search("line 2: .*retention.ms=86400000 .*2017.* --new-timestamps", ran.err)
+
+
+def test_old_record_needs_trust_if_the_retention_cannot_be_read(kstore, kstore_broker):
+    kstore_broker.create_topic("t")
+    kstore_broker.faults.error("TOPIC_AUTHORIZATION_FAILED", api="DescribeConfigs", times=None)
+    Path("input").write_bytes(OLD)
+    command = "produce", "t", "-f", "input", "--json", "-b", kstore_broker.bootstrap_servers
+    ran = kstore(*command)
+    assert (ran.status, "--trust-retention" in ran.err, kstore(*command, "--trust-retention").status) == (1, True, 0)
 
 
 def test_missing_topic_counts_with_the_retention_of_the_broker(kstore, kstore_broker):

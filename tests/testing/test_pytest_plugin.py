@@ -72,6 +72,7 @@ def test_each_xdist_worker_has_a_broker(tmp_path):
 def test_modules_are_imported_before_a_fake_file_system(tmp_path):
     source = (
         "import pytest, sys\n"
+        "sys.modules['pyfakefs'] = pytest\n"
         "@pytest.fixture\n"
         "def fs(): return set(sys.modules)\n"
         "def test_use(fs, kstore_broker):\n"

@@ -36,6 +36,13 @@ def test_rows_are_those_of_kstore_produce(kstore_broker, tmp_path, content, opti
     kstore_broker.assert_topic("t", rows)
 
 
+@pytest.mark.parametrize("encoding", ["UTF8", "utf-16-le"])
+def test_byte_order_mark_is_not_part_of_the_first_name(kstore_broker, tmp_path, encoding):
+    (tmp_path / "a.csv").write_text("\ufeffid\nx\n", encoding)
+    kstore_broker.fill_from("t", tmp_path / "a.csv", encoding=encoding)
+    kstore_broker.assert_topic("t", [{"id": "x"}])
+
+
 def test_other_encodings_can_be_named(kstore_broker, tmp_path):
     (tmp_path / "a.csv").write_text("city\n서울\n", "cp949")
     kstore_broker.fill_from("t", tmp_path / "a.csv", encoding="cp949")

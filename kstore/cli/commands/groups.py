@@ -286,6 +286,7 @@ def run_describe(options: argparse.Namespace) -> int:
 
 
 def with_lag_ages(options: argparse.Namespace, rows: list[JsonObject]) -> list[JsonObject]:
+    from kstore.cli.clients.refusals import DeniedError
     from kstore.cli.clients.survey import short_survey
     from kstore.cli.inspection.group_times import read_lag_ages_ms
     from kstore.cli.inspection.offsets import read_bounds
@@ -296,6 +297,8 @@ def with_lag_ages(options: argparse.Namespace, rows: list[JsonObject]) -> list[J
             with short_survey(options, sorted({topic for topic, _ in behind})) as survey:
                 offsets = {key: each.within(behind[key]) for key, each in read_bounds(survey, behind).items()}
                 ages = read_lag_ages_ms(survey, offsets)
+        except DeniedError:
+            pass  # A user who only monitors may not read the records.
         except CommandError as error:
             warn(f"the age of the lag is unknown: {error}")
     return [row | {"lag_age_ms": ages.get((row["topic"], row["partition"]))} for row in rows]

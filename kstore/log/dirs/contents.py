@@ -37,8 +37,7 @@ def refuse_single_log(path: str, *, is_in_cluster: bool) -> None:
     if is_in_cluster:
         raise ConfigError(
             f"{path} is a single log of kstore.Log.open, which a broker of a cluster cannot serve. Give the broker an"
-            f" empty directory. To copy the records into a topic, run `kstore log export {path} -o records.jsonl` and"
-            " then `kstore produce TOPIC -i json -f records.jsonl`"
+            f" empty directory. To copy the records into a topic, run `kstore forward {path} TOPIC --exit-at-end`"
         )
     raise ConfigError(
         f"{path} is a single log of kstore.Log.open. Open it once with kstore.LogStore.open, which turns it into the"

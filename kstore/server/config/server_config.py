@@ -16,6 +16,7 @@ from kstore.cluster.zk.security import NO_SECURITY, Security
 from kstore.config_def import ConfigKey, ConfigValue, KeyValue
 from kstore.errors import ConfigError, InvalidConfigError
 from kstore.extras import START_SCRIPT
+from kstore.local_path import is_address
 from kstore.log.config import LogConfig
 from kstore.log.file_table import META_PROPERTIES
 from kstore.log.topic_keys import BROKER_SYNONYMS, MIN_ISR_BY_REPLICAS, TOPIC_KEYS, broker_default
@@ -577,6 +578,10 @@ class ServerConfig:
             self._fault(name, f"{self.static[name]!r} has an empty entry; name that directory, or remove the comma")
         if self.static.get("metadata.log.dir") == "":
             self._fault("metadata.log.dir", "is empty; name a directory, or leave the key out")
+        for key in (name, "metadata.log.dir"):
+            for path in self.static.get(key, "").split(","):
+                if is_address(path):
+                    self._fault(key, f"{path!r} is an address, but only a directory on this machine works here")
         self._set_remote_store()
         self.metadata_dir = self.value("metadata.log.dir") or self.log_dirs[0]
         if self.log_cleaner_threads < 1:

@@ -1,7 +1,7 @@
-"""Pairs expected records that have matchers with found ones, in time that grows linearly with their number.
+"""Pairs expected records that have matchers with found ones.
 
 A matcher can only be asked about one value at a time. So the exact parts of an expected record first narrow its
-candidates down, through an index of the found records.
+candidates down, through an index of the found records. The time grows linearly, unless only matchers tell them apart.
 """
 
 from collections import defaultdict

@@ -231,10 +231,24 @@ def test_phone_shows_the_lag(browser, console, run, topic):
 def test_page_needs_the_printed_token(browser, console):
     browser.get(console.url)
     browser.find("h1", "Overview")
-    browser.execute_script("localStorage.clear()")
+    browser.execute_script("sessionStorage.clear()")
     browser.find("h1", "needs its token")
     browser.get(console.printed)
     browser.find("h1", "Overview")
+
+
+def test_new_tab_gets_the_token_from_an_open_one_and_nothing_keeps_it(browser, console):
+    browser.get(console.printed)
+    browser.find("h1", "Overview")
+    first = browser.current_window_handle
+    browser.switch_to.new_window("tab")
+    try:
+        browser.get(console.printed.partition("#")[0])
+        browser.find(".badge", "up")
+        assert browser.execute_script("return localStorage.getItem('token')") is None
+    finally:
+        browser.close()
+        browser.switch_to.window(first)
 
 
 def test_frozen_console_shows_no_old_health(browser, console):

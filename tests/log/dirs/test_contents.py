@@ -28,7 +28,7 @@ def assert_still_writable(path):
 
 @pytest.mark.parametrize("kind", CLUSTERS)
 def test_broker_of_a_cluster_refuses_a_single_log(start_broker, single, kind):
-    with pytest.raises(kstore.ConfigError, match=r"is a single log of kstore\.Log\.open.*`kstore log export"):
+    with pytest.raises(kstore.ConfigError, match=r"is a single log of kstore\.Log\.open.*`kstore forward"):
         start_broker(single, overrides=CLUSTERS[kind])
     assert_still_writable(single)
 

@@ -55,11 +55,18 @@ class GroupOffsets:
             (consumer.incremental_assign if is_incremental else consumer.assign)(partitions)
 
     def lost_place_text(self, key: Key, offset: int) -> str:
-        topic, number = key
-        reset = f"kstore groups reset-offsets {shlex.quote(self._group)} --topic {topic}:{number} --to beginning"
+        (topic, number), connection = key, self._connection
+        asked = connection.kafka.TopicPartition(topic, number)
+        start, _ = connection.through_failover(
+            self._consumer, lambda: self._consumer.get_watermark_offsets(asked, connection.timeout)
+        )
+        reset = f"kstore groups reset-offsets {shlex.quote(self._group)} --topic {topic}:{number} --to"
+        problem = f"{self._group} cannot continue at offset {offset} of {topic}-{number}, because"
+        if offset < start:
+            return f"{problem} the records there were deleted; to accept that, run `{reset} beginning --execute`"
         return (
-            f"{self._group} cannot continue at offset {offset} of {topic}-{number}, because the records there were"
-            f" deleted; to accept that, run `{reset} --execute`"
+            f"{problem} the partition has lost records that the group had read, as after a restore; to read the"
+            f" records since then, run `{reset} TIME --execute` with the time of the loss"
         )
 
     def on_record(self, key: Key, message: "Message") -> None:

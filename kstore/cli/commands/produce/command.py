@@ -99,6 +99,9 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument(
         "--new-timestamps", action="store_true", help="give each record the current time instead of its own"
     )
+    parser.add_argument(
+        "--trust-retention", action="store_true", help="write old records even if the topic's retention cannot be read"
+    )
     parser.add_argument("-z", "--compression", choices=COMPRESSION_NAMES, default="none")
     parser.add_argument(
         "--acks",

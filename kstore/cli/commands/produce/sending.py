@@ -1,7 +1,7 @@
 """Sends records, and remembers the place in the input of each one that no broker has acknowledged.
 
-The first failure ends the reading, and drops the records that are still queued. So no partition gets a record after a
-gap, and the user can repeat the missing ones without changing the order of a key.
+The first failure ends the reading, and drops the records that are still queued. So no key gets a record after a gap,
+and the user can repeat the missing ones without changing its order.
 """
 
 import argparse
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 RECORDS_PER_POLL = 32
 # confluent-kafka splits a longer wait into parts, and runs further callbacks while the exception of one is pending.
 WAIT_S = 0.1
-# If the retention cannot be read, older records get a warning.
+# If the retention cannot be read, older records are refused.
 DOUBTFUL_AGE_MS = 3_600_000
 # The record was dropped because of another failure.
 PURGED = frozenset(("_PURGE_QUEUE", "_PURGE_INFLIGHT"))
@@ -80,6 +80,7 @@ class Sending:
         self._refused = 0
         self._record_failure = self._producer_failure = ""
         self._keeps_timestamps = not options.new_timestamps
+        self._trusts_retention: bool = options.trust_retention
         has_own_timeout = connection.own_option("message.timeout.ms", "delivery.timeout.ms") is not None
         self._watch = StallWatch(math.inf if has_own_timeout else connection.failover_timeout)
         self._watched_s = 0.0
@@ -114,9 +115,11 @@ class Sending:
         for name, _ in record.headers:
             if "\0" in name:
                 raise CommandError(f"{place}: the header name {name!r:.60} has a NUL, which librdkafka cannot send")
+        if self.sent == 1 and not self._keys:  # The first record makes the broker create the topic.
+            self._await(0)
+            self.watch_leaders(self._connection.metadata(self._producer))
         if (first := self._first_records.to_await(self.sent, key, partition)) is not None:
-            while first in self._unacknowledged:
-                self._wait(self._producer.flush)
+            self._await(first)
         headers, delivered = [*record.headers, *self._headers], partial(self._delivered, self.sent)
         while True:
             try:
@@ -138,6 +141,10 @@ class Sending:
         if not self.sent % RECORDS_PER_POLL:
             self.poll()
 
+    def _await(self, number: int) -> None:
+        while number in self._unacknowledged:
+            self._wait(self._producer.flush)
+
     def _warn_once(self, warning: str, place: Place) -> None:
         if warning not in self._warned:
             self._warned.add(warning)
@@ -147,8 +154,12 @@ class Sending:
     def _check_age(self, timestamp_ms: int, place: Place) -> None:
         age_ms, retention_ms = 1000 * time.time() - timestamp_ms, self._limits.retention_ms
         if retention_ms is None:
-            if age_ms > DOUBTFUL_AGE_MS:
-                self._warn_once(f"the retention of {self._topic} cannot be read, and may delete old records", place)
+            if age_ms > DOUBTFUL_AGE_MS and not self._trusts_retention:
+                raise CommandError(
+                    f"{place}: {self._topic}: the topic's retention cannot be read, and might delete this record at"
+                    f" once, because its timestamp is {timestamp_text(timestamp_ms)}; get the permission"
+                    " DescribeConfigs, add --trust-retention if it is long enough, or add --new-timestamps"
+                )
         elif age_ms > retention_ms:
             raise CommandError(
                 f"{place}: {self._topic}: retention.ms={retention_ms} would delete this record at once, because its"

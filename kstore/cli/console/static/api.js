@@ -9,12 +9,22 @@ const PAGE_TIMEOUT_MS = 4000;
 const BROKER_TIMEOUT_MS = 60_000;
 export const BAD_REQUEST = 400;
 
-// All tabs share the token, so that a link opens in a new one.
-export const getToken = () => localStorage.getItem("token");
-export const setToken = (token) => localStorage.setItem("token", token);
+// The browser forgets the token with its last tab. A new tab asks the open ones for it.
+export const getToken = () => sessionStorage.getItem("token");
+export const setToken = (token) => sessionStorage.setItem("token", token);
+const tabs = new BroadcastChannel("token");
+const otherTabs = new Promise((resolve) => {
+  tabs.onmessage = ({ data: token }) => {
+    if (token && !getToken()) resolve(setToken(token));
+    else if (!token && getToken()) tabs.postMessage(getToken());
+  };
+  tabs.postMessage(null);
+  setTimeout(resolve, FIRST_REFRESH_MS);
+});
 
 /** Returns the response's JSON. Throws an Error with its text, and with its `status` if the console has responded. */
 export async function ask(path, body, signal) {
+  if (!getToken()) await otherTabs;
   const token = getToken();
   const headers = { "Content-Type": "application/json", ...(token && { Authorization: `Bearer ${token}` }) };
   const timeout = AbortSignal.timeout(body ? BROKER_TIMEOUT_MS : PAGE_TIMEOUT_MS);
@@ -34,22 +44,23 @@ export function pause(milliseconds) {
 }
 
 /** The response to a request, again and again. After a `failure` the last `content` stays, even of an earlier request. */
-export function useResponse(path, body) {
+export function useResponse(path, body, refreshMs = REFRESH_MS) {
   const request = JSON.stringify([path, body]);
   const [state, setState] = useState({});
   useEffect(() => {
     const control = new AbortController();
     (async () => {
       while (!control.signal.aborted) {
-        let isLoading = false;
+        let pauseMs = REFRESH_MS;
         try {
           const content = await ask(path, body, control.signal);
-          isLoading = !body && !content.time_s && !content.error;
+          const isLoading = !body && !content.time_s && !content.error;
+          pauseMs = isLoading ? FIRST_REFRESH_MS : refreshMs;
           setState({ content, request });
         } catch (failure) {
           if (!control.signal.aborted) setState((last) => ({ ...last, failure }));
         }
-        await pause(isLoading ? FIRST_REFRESH_MS : REFRESH_MS);
+        await pause(pauseMs);
       }
     })();
     return () => control.abort();

@@ -21,8 +21,11 @@ const CONFIGS = [
 const DELETION_LIMIT = /^(local\.)?retention\.(ms|bytes)$/;
 
 /** `subject` has a `topic` or a `broker`. The result has `configs` and `safety`, or else an `error`. */
+// Each request asks several brokers, and settings seldom change.
+const REFRESH_MS = 10_000;
+
 export function useConfiguration(subject) {
-  const { content, failure, isOwn } = useResponse("configuration", subject);
+  const { content, failure, isOwn } = useResponse("configuration", subject, REFRESH_MS);
   return failure ? { error: failure.message } : isOwn ? content : {};
 }
 

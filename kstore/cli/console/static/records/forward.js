@@ -32,11 +32,17 @@ export class Forward extends Reading {
 }
 
 /** The places of all matches in the ranges of a reading, without their content. */
-export async function allPlaces({ query, ranges }, signal, onCount) {
+export async function allPlaces(reading, signal, onCount) {
+  const { query, ranges } = reading;
   const places = [];
   let open = [...ranges.values()].filter(({ start, end }) => start < end).map(({ partition, start }) => [partition, start]);
   while (open.length) {
-    const { records, positions } = await ask("records", { ...query, positions: open }, signal);
+    const { records, positions, undecoded } = await ask("records", { ...query, positions: open }, signal);
+    if (undecoded && !reading.undecoded) {
+      reading.undecoded = undecoded;
+      reading.onChange();
+      throw new Error("Some records cannot be decoded, so matches may be missing. Download again to get the others.");
+    }
     places.push(...records.filter((each) => each.offset < ranges.get(each.partition).end).map(({ partition, offset }) => ({ partition, offset })));
     const reached = new Map([...open, ...positions]);
     if (open.every(([partition, position]) => reached.get(partition) === position)) throw new Error(NO_LEADER);
