@@ -29,7 +29,7 @@ static int64_t fail(struct ks_records_walk *walk, int32_t fault) {
 
 /* A record has been read to its end. */
 static inline int64_t count_record(struct ks_records_walk *walk, int64_t timestamp_delta,
-                                   int32_t offset_delta, int32_t key_size) {
+                                   int32_t offset_delta, int32_t key_size, int32_t size) {
     if (KS_UNLIKELY(walk->promise.consecutive ? offset_delta != walk->index
                                               : offset_delta <= walk->previous_offset ||
                                                     offset_delta > walk->promise.last_offset_delta))
@@ -46,6 +46,10 @@ static inline int64_t count_record(struct ks_records_walk *walk, int64_t timesta
         walk->found_timestamp = timestamp;
         walk->found_offset_delta = offset_delta;
     }
+    if (KS_UNLIKELY(size > walk->max_record_size))
+        walk->max_record_size = size;
+    if (KS_UNLIKELY(walk->next_outline != NULL))
+        *walk->next_outline++ = (struct ks_record_outline){timestamp, size, key_size >= 0};
     walk->null_keys += key_size < 0;
     walk->previous_offset = offset_delta;
     walk->index++;
@@ -64,6 +68,7 @@ static int64_t take(struct ks_records_walk *walk, int64_t number) {
         if (number < KS_SMALLEST_RECORD - 1)
             return fail(walk, KS_RECORD_MALFORMED);
         walk->left = number;
+        walk->record_size = (int32_t)number;
         walk->state = KS_AT_ATTRIBUTES;
         return KS_OK;
     case KS_AT_ATTRIBUTES:
@@ -113,7 +118,8 @@ static int64_t skip(struct ks_records_walk *walk, const uint8_t **p, const uint8
         if (walk->left != 0)
             return fail(walk, KS_RECORD_MALFORMED);
         walk->state = KS_AT_LENGTH;
-        return count_record(walk, walk->timestamp_delta, walk->offset_delta, walk->key_size);
+        return count_record(walk, walk->timestamp_delta, walk->offset_delta, walk->key_size,
+                            walk->record_size);
     }
     return KS_OK;
 }
@@ -204,7 +210,7 @@ int64_t ks_records_feed(struct ks_records_walk *walk, const uint8_t *p, const ui
                 if (KS_UNLIKELY(p == NULL))
                     return fail(walk, KS_RECORD_MALFORMED);
                 if (KS_UNLIKELY(count_record(walk, record.timestamp_delta, record.offset_delta,
-                                             record.key_size) != KS_OK))
+                                             record.key_size, size) != KS_OK))
                     return KS_ERECORD;
                 continue;
             }

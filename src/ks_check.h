@@ -41,6 +41,13 @@ enum ks_check_state {
 
 enum { KS_SPLIT_MAX = 2 * 10 }; /* two numbers: the kept part of one, and what completes it */
 
+/* What the rules of a topic need to know of a record. */
+struct ks_record_outline {
+    int64_t timestamp;
+    int32_t size; /* of its body */
+    int32_t has_key;
+};
+
 struct ks_records_walk {
     struct ks_records_promise promise;
     int64_t size; /* bytes seen */
@@ -50,8 +57,13 @@ struct ks_records_walk {
     int64_t max_timestamp;
     int32_t max_timestamp_offset_delta; /* of the first record that has the largest timestamp */
     int32_t null_keys;
-    int32_t index; /* how many records are good; of the bad one when there is a fault */
+    int32_t max_record_size; /* of the largest body */
+    int32_t index;           /* how many records are good; of the bad one when there is a fault */
     int32_t fault;
+
+    /* If it is not NULL, each record is written here, and the pointer advances. A piece of n bytes needs room
+     * for n / KS_SMALLEST_RECORD + 1 records. */
+    struct ks_record_outline *next_outline;
 
     /* A search: the first record from `sought_offset_delta` on that is not older than `sought_timestamp`. */
     int64_t sought_timestamp;
@@ -66,6 +78,7 @@ struct ks_records_walk {
     int64_t skip; /* of these, bytes of a key, a value or a header to step over first */
     int64_t timestamp_delta;
     int32_t offset_delta;
+    int32_t record_size;
     int32_t key_size;
     int32_t headers_left;
     uint32_t split_size;

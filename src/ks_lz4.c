@@ -8,6 +8,9 @@
 static const uint8_t HEADER[KS_LZ4_HEADER_SIZE] = {0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82};
 static const uint8_t END_MARK[4] = {0};
 
+enum { FLAGS_POSITION = 4, CONTENT_SIZE_BYTES = 8, CHECKSUM_BYTES = 4 };
+enum { HAS_DICTIONARY_ID = 0x01, HAS_CONTENT_SIZE = 0x08, HAS_BLOCK_CHECKSUMS = 0x10 };
+
 struct block {
     const uint8_t *data;
     int size;
@@ -18,13 +21,20 @@ static bool starts_with(const uint8_t *p, const uint8_t *limit, const uint8_t *b
     return (size_t)(limit - p) >= size && memcmp(p, bytes, size) == 0;
 }
 
+/* The block whose size field is at `p`. Its data may lie beyond the input. */
+static struct block block_at(const uint8_t *p) {
+    return (struct block){
+        .data = p + 4,
+        .size = p[0] | p[1] << 8 | p[2] << 16 | (p[3] & 0x7f) << 24,
+        .is_compressed = p[3] < 0x80,
+    };
+}
+
 /* Returns the end of the block at `p`, or NULL if there is no valid one. */
 static const uint8_t *find_block(const uint8_t *p, const uint8_t *limit, struct block *block) {
     if (limit - p < 4)
         return NULL;
-    block->data = p + 4;
-    block->size = p[0] | p[1] << 8 | p[2] << 16 | (p[3] & 0x7f) << 24;
-    block->is_compressed = p[3] < 0x80;
+    *block = block_at(p);
     if (block->size == 0 || block->size > KS_LZ4_BLOCK_SIZE || block->size > limit - block->data)
         return NULL;
     return block->data + block->size;
@@ -80,4 +90,24 @@ bool ks_lz4_feed(struct ks_lz4_frame *frame, struct ks_records_walk *walk, uint8
     }
     *walk = own;
     return true;
+}
+
+const char *ks_lz4_java_fault(const uint8_t *p, const uint8_t *limit) {
+    if (limit - p < KS_LZ4_HEADER_SIZE)
+        return NULL;
+    uint8_t flags = p[FLAGS_POSITION];
+    if (flags & HAS_DICTIONARY_ID)
+        return "a dictionary id";
+    bool has_java_stopped = false;
+    int64_t position = KS_LZ4_HEADER_SIZE + (flags & HAS_CONTENT_SIZE ? CONTENT_SIZE_BYTES : 0);
+    while (limit - p - position >= 4 && !starts_with(p + position, limit, END_MARK, sizeof END_MARK)) {
+        struct block block = block_at(p + position);
+        /* A compressed block without content is a single token. */
+        if (block.size == (block.is_compressed ? 1 : 0))
+            has_java_stopped = true;
+        else if (has_java_stopped)
+            return "an empty block before its last data";
+        position += 4 + (int64_t)block.size + (flags & HAS_BLOCK_CHECKSUMS ? CHECKSUM_BYTES : 0);
+    }
+    return NULL;
 }

@@ -38,4 +38,9 @@ int64_t ks_lz4_read(struct ks_lz4_frame *frame, uint8_t *out, int64_t count);
 bool ks_lz4_feed(struct ks_lz4_frame *frame, struct ks_records_walk *walk, uint8_t *buffer,
                  int64_t max_bytes);
 
+/* Why Java's decoder would lose records of a frame that the library reads, or NULL if it would not. It
+ * follows an older version of the format, and stops at the first block without content
+ * (Lz4BlockInputStream.java). */
+const char *ks_lz4_java_fault(const uint8_t *p, const uint8_t *limit);
+
 #endif

@@ -122,14 +122,20 @@ cdef extern from "ks_check.h" nogil:
         int32_t count
         int32_t last_offset_delta
         int32_t consecutive
+    struct ks_record_outline:
+        int64_t timestamp
+        int32_t size
+        int32_t has_key
     struct ks_records_walk:
         int64_t size
         int64_t min_timestamp
         int64_t max_timestamp
         int32_t max_timestamp_offset_delta
         int32_t null_keys
+        int32_t max_record_size
         int32_t index
         int32_t fault
+        ks_record_outline *next_outline
         int64_t found_timestamp
         int32_t found_offset_delta
     void ks_records_start(ks_records_walk *walk, const ks_records_promise *promise)
@@ -146,6 +152,7 @@ cdef extern from "ks_lz4.h" nogil:
     bint ks_lz4_open(ks_lz4_frame *frame, ks_lz4_decoder decode, const uint8_t *p, const uint8_t *limit)
     int64_t ks_lz4_read(ks_lz4_frame *frame, uint8_t *out, int64_t count)
     bint ks_lz4_feed(ks_lz4_frame *frame, ks_records_walk *walk, uint8_t *buffer, int64_t max_bytes)
+    const char *ks_lz4_java_fault(const uint8_t *p, const uint8_t *limit)
 
 cdef extern from "ks_index.h" nogil:
     enum:

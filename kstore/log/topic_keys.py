@@ -33,7 +33,7 @@ _ROWS = (
     ("local.retention.bytes", "long", "-2", "-2..", STORE),
     ("local.retention.ms", "long", "-2", "-2..", STORE),
     ("max.compaction.lag.ms", "long", "9223372036854775807", "1.."),
-    ("max.decompressed.message.bytes", "int", "2147483639", "1..2147483639", "later"),
+    ("max.decompressed.message.bytes", "int", "2147483639", "1..2147483639"),
     ("max.message.bytes", "int", "1048588", "0.."),
     ("message.downconversion.enable", "boolean", "true", "", MAGIC),
     ("message.format.version", "string", "3.0-IV1", "@version", MAGIC),

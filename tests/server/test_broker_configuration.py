@@ -40,6 +40,7 @@ TOPIC_DEFAULTS = {
     "log.retention.ms": ("retention.ms", "7", 7),
     "log.roll.jitter.ms": ("segment.jitter.ms", "7", 7),
     "log.roll.ms": ("segment.ms", "7", 7),
+    "max.decompressed.message.bytes": ("max.decompressed.message.bytes", "700", 700),
     "log.segment.bytes": ("segment.bytes", "7000", 7000),
     "log.segment.delete.delay.ms": ("file.delete.delay.ms", "7", 7),
     "message.max.bytes": ("max.message.bytes", "700", 700),

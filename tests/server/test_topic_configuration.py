@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from kstore._native.batches.batch import RecordBatch
+from kstore._native.compression_types import ZSTD
 from kstore.clock import ManualClock
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.topic_keys import TOPIC_KEYS
@@ -243,6 +244,17 @@ def test_max_message_bytes_limits_a_batch(topic):
     assert topic.produce(b"x" * 300).error_code == TOO_LARGE
     topic.set("max.message.bytes", "2000")
     assert topic.produce(b"x" * 300).error_code == NONE
+
+
+@shows("max.decompressed.message.bytes")
+def test_max_decompressed_message_bytes_limits_a_compressed_record(topic):
+    compressed = batch(b"small", bytes(300), compression=ZSTD)
+    assert topic.client.produce("t", compressed).error_code == NONE
+    topic.set("max.decompressed.message.bytes", "200")
+    refusal = topic.client.produce("t", compressed)
+    assert (refusal.error_code, [each.batch_index for each in refusal.record_errors]) == (INVALID_RECORD, [1])
+    assert "max.decompressed.message.bytes of t-0 is 200" in refusal.error_message
+    assert topic.client.values("t") == [b"small", bytes(300)]
 
 
 @shows("compression.type", "compression.gzip.level", "compression.lz4.level", "compression.zstd.level")

@@ -164,6 +164,10 @@ class RecordBatch:
         """(timestamp, offset) of the first record from `start_offset` on that is not older than `timestamp`. Raises as
         check_records."""
 
+    def _outlines(self) -> Iterator[tuple[int, int, bool]]:
+        """For each record its timestamp, its size, and whether it has a key. No record is held in memory, however
+        large it is. Raises as check_records."""
+
     def records(self, max_bytes: int | None = None) -> Iterator[Record]:
         """Iterates over the records, and decompresses them piece by piece, up to `max_bytes` if that is given.
 

@@ -41,6 +41,7 @@ from kstore._native.libkstore cimport (
     KS_LOG_OVERHEAD,
     KS_RECORD_OFFSET,
     KS_RECORD_TRAILING_BYTES,
+    KS_SMALLEST_RECORD,
     KS_TRANSACTIONAL,
     ks_add64,
     ks_batch_last_offset,
@@ -50,6 +51,7 @@ from kstore._native.libkstore cimport (
     ks_load16,
     ks_load32,
     ks_load64,
+    ks_record_outline,
     ks_records_feed,
     ks_records_finish,
     ks_records_promise,
@@ -72,6 +74,10 @@ cdef enum:
     GIL_RELEASE_SIZE = 8 * 1024
     GIL_RELEASE_RECORDS = 1024
     CRC_GIL_RELEASE_SIZE = 96 * 1024
+
+# `_outlines` walks at most so many records at a time.
+cdef enum:
+    MAX_OUTLINES = 1024
 
 # Header of a RecordBatch that has no buffer, because only `__new__` was called.
 cdef uint8_t NOTHING[61]
@@ -342,6 +348,25 @@ cdef class RecordBatch:
         except CorruptRecordError as error:
             raise placed(error, self._place(), self.base_offset)
         return 0
+
+    def _outlines(self):
+        cdef ks_records_walk walk
+        cdef ks_record_outline found[MAX_OUTLINES]
+        cdef bytes part
+        cdef Py_ssize_t position, index, step = (MAX_OUTLINES - 1) * KS_SMALLEST_RECORD
+        cdef bint is_append_time = self.timestamp_type == LOG_APPEND_TIME
+        start_check(self, &walk, False)
+        for piece in pieces_of(self, None) if self.compression else (self.packed(),):
+            position = 0
+            while position < len(piece):
+                part, walk.next_outline = bytes(piece[position : position + step]), found
+                feed(self, &walk, part, len(part))
+                position += step
+                for index in range(walk.next_outline - found):
+                    timestamp = self.max_timestamp if is_append_time else found[index].timestamp
+                    yield timestamp, found[index].size, found[index].has_key != 0
+        if ks_records_finish(&walk) < 0:
+            raise record_error(self, &walk)
 
     def records(self, max_bytes=None):
         cdef RecordIterator iterator = RecordIterator.__new__(RecordIterator)

@@ -1,6 +1,6 @@
 """Checks a batch that the library has just built, without reading its records again."""
 
-from libc.stdint cimport int64_t
+from libc.stdint cimport INT32_MAX, int32_t, int64_t
 
 from kstore._native.batches.batch cimport RecordBatch
 from kstore._native.batches.builder cimport BatchBuilder
@@ -24,6 +24,7 @@ cdef RecordBatch check_built(AppendRulesCore rules, bytearray data, BatchBuilder
     if builder is not None and batch.size_in_bytes <= rules.max_message_bytes:
         records.min_timestamp, records.max_timestamp = builder._min_timestamp, builder._max_timestamp
         records.null_keys = builder._has_null_key
+        records.max_record_size = <int32_t>min(builder._size + builder._held_size, INT32_MAX)  # an upper bound
         if target == ANY_COMPRESSION or target == builder._attributes & KS_CODEC_MASK:
             if not rules.may_refuse_records(batch, &records, now_ms):
                 return batch

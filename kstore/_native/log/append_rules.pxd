@@ -10,6 +10,7 @@ cdef int bind_single_batch(RecordBatch batch, object buffer, Py_ssize_t position
 cdef class AppendRulesCore:
     cdef public object topic_partition
     cdef public int64_t max_message_bytes
+    cdef public int64_t max_decompressed_message_bytes
     cdef public int64_t timestamp_before_max_ms
     cdef public int64_t timestamp_after_max_ms
     cdef public int target_compression

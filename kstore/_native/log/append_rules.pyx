@@ -16,6 +16,7 @@ from kstore._native.libkstore cimport (
     KS_BATCH_BASE_OFFSET,
     KS_BATCH_BASE_SEQUENCE,
     KS_BATCH_COUNT,
+    KS_BATCH_HEADER_SIZE,
     KS_BATCH_LAST_OFFSET_DELTA,
     KS_BATCH_PRODUCER_ID,
     KS_CODEC_MASK,
@@ -25,6 +26,7 @@ from kstore._native.libkstore cimport (
     ks_load16,
     ks_load32,
     ks_load64,
+    ks_lz4_java_fault,
     ks_records_walk,
 )
 
@@ -53,7 +55,7 @@ cdef enum:
 
 cdef object QUICK_DECOMPRESSED_BYTES = 2 * 1024 * 1024
 cdef int CREATE_TIME = batches.CREATE_TIME, LOG_APPEND_TIME = batches.LOG_APPEND_TIME
-cdef int PRODUCER_COMPRESSION = compression_types.PRODUCER_COMPRESSION
+cdef int PRODUCER_COMPRESSION = compression_types.PRODUCER_COMPRESSION, LZ4 = compression_types.LZ4
 
 
 cpdef RecordBatch single_batch(object buffer, Py_ssize_t position, Py_ssize_t size):
@@ -101,6 +103,16 @@ cdef inline bint is_later_by(int64_t later, int64_t earlier, int64_t limit) noex
     return later > earlier and <uint64_t>later - <uint64_t>earlier > <uint64_t>limit
 
 
+cdef int check_lz4_frame(RecordBatch batch, object topic_partition) except -1:
+    """Only appends have this check, so that such a batch can still be read if it is stored already."""
+    cdef const char *fault = ks_lz4_java_fault(batch.data + KS_BATCH_HEADER_SIZE, batch.data + batch.size_in_bytes)
+    if fault != NULL:
+        raise InvalidRecordError(
+            f"the batch for {topic_partition} is an lz4 frame with {fault.decode('ascii')}, which Java cannot read"
+        )
+    return 0
+
+
 cdef class AppendRulesCore:
     cpdef RecordBatch check(self, RecordBatch batch, int64_t now_ms, str origin, bint wait=True):
         """Checks a batch, and recompresses it if the topic has another compression. Returns the batch to append.
@@ -138,6 +150,8 @@ cdef class AppendRulesCore:
             batch.check_all(&records, None if wait else QUICK_DECOMPRESSED_BYTES, consecutive=True)
         except DecompressionLimitError:
             raise self.slow_error(batch, now_ms, origin) from None
+        if compression == LZ4:
+            check_lz4_frame(batch, self.topic_partition)
         if not wait and not in_place and records.size > QUICK_RECOMPRESSED_BYTES:
             raise self.slow_error(batch, now_ms, origin)
         if self.may_refuse_records(batch, &records, now_ms):
@@ -170,6 +184,7 @@ cdef class AppendRulesCore:
         """False if the walk over the records shows that all records are allowed."""
         return (
             (self.compact and records.null_keys != 0)
+            or records.max_record_size > self.max_decompressed_message_bytes
             or ks_load16(batch.data + KS_BATCH_ATTRIBUTES) & KS_LOG_APPEND_TIME != 0
             or is_later_by(records.max_timestamp, now_ms, self.timestamp_after_max_ms)
             or (

@@ -2,7 +2,7 @@
 
 cimport cython
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
-from cpython.bytes cimport PyBytes_FromStringAndSize
+from cpython.bytearray cimport PyByteArray_FromStringAndSize
 
 from kstore.errors import CorruptRecordError, InvalidRecordError
 from kstore.late_imports import load
@@ -80,26 +80,28 @@ cdef class RecordRuns:
     def read(self):
         cdef Run run
         cdef int64_t missing = 0
-        cdef Py_ssize_t size = 0, total = 0
-        cdef list parts = [], kept = []
+        cdef Py_ssize_t total = 0
+        cdef list kept = []
+        # The start of a record that ends in a later piece. It grows in place, so a large record is in memory once.
+        cdef bytearray begun = bytearray()
         for piece in self.pieces():
-            parts.append(piece)
-            size += len(piece)
             missing -= len(piece)
+            if begun:
+                begun += piece
             if missing > 0:
                 continue
-            run = run_of(parts[0] if len(parts) == 1 else b"".join(parts), &missing)
+            run = run_of(begun or piece, &missing)
             if missing < 0:
                 raise bad_batch(self.batch)
-            size = run.chunk.end - run.end
-            parts = [PyBytes_FromStringAndSize(<const char *> run.end, size)] if size else []
+            begun = PyByteArray_FromStringAndSize(<const char *> run.end, run.chunk.end - run.end)
             total += run.end - run.start
             if total <= KEPT_RUNS_BYTES:
                 kept.append(run)
             else:
                 kept.clear()
             yield run
-        if size:
+            run = None
+        if begun:
             raise bad_batch(self.batch)
         if total <= KEPT_RUNS_BYTES:
             self.kept = kept

@@ -83,6 +83,7 @@ cdef class Compactor:
         for run in runs:
             if ks_rebuild_survey(&self.c, &self.rebuild, run.start, run.end) < 0:
                 raise bad_batch(batch)
+            run = None  # The next run may be a large record too.
         if self.rebuild.surveyed != batch.count:
             raise bad_batch(batch)
         if runs.kept is None:
@@ -102,4 +103,6 @@ cdef class Compactor:
         for run in runs:
             records = bytearray(run.end - run.start + <int64_t> run.count * KS_RECORD_GROWTH)
             out = <uint8_t *> PyByteArray_AS_STRING(records)
-            yield memoryview(records)[: ks_rebuild_copy(&self.c, &self.rebuild, run.start, run.end, out) - out]
+            del records[ks_rebuild_copy(&self.c, &self.rebuild, run.start, run.end, out) - out :]
+            run = None
+            yield records

@@ -162,6 +162,7 @@ cdef class Plan:
                     raise bad_batch(batch)
                 if status == KS_MAP_FULL:
                     yield self.c.offset
+            run = None  # The next run may be a large record too.
         if self.c.unread:
             raise bad_batch(batch)
 

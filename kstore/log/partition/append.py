@@ -4,7 +4,9 @@ Invalid records are reported one by one (KIP-467). A batch is rebuilt only if th
 stamp-in-place).
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from itertools import islice
+from typing import NamedTuple
 
 from kstore._native.batches.batch import HEADER_SIZE, LOG_APPEND_TIME, RecordBatch
 from kstore._native.batches.builder import finish_packed
@@ -14,7 +16,7 @@ from kstore._native.log.log import LogAppendInfo
 from kstore.errors import InvalidRecordError, InvalidTimestampError, KstoreError, MessageTooLargeError
 from kstore.late_imports import load
 from kstore.log.config import LogConfig
-from kstore.model import NO_TIMESTAMP, TopicPartition
+from kstore.model import LONG_MAX, NO_TIMESTAMP, TopicPartition
 
 __all__ = ["CLIENT", "COORDINATOR", "AppendRules", "CheckedBatch", "LogAppendInfo", "SlowBatchError", "single_batch"]
 
@@ -31,6 +33,12 @@ class SlowBatchError(KstoreError):
         self.check = check
 
 
+class InvalidRecord(NamedTuple):
+    index_in_batch: int
+    reason: str
+    has_bad_timestamp: bool = False
+
+
 class AppendRules(AppendRulesCore):
     """The configuration of a partition that concerns appends."""
 
@@ -39,6 +47,7 @@ class AppendRules(AppendRulesCore):
     def __init__(self, topic_partition: TopicPartition, config: LogConfig) -> None:
         self.topic_partition = topic_partition
         self.max_message_bytes = config.max_message_bytes
+        self.max_decompressed_message_bytes = config.max_decompressed_message_bytes
         self.compact = config.compact
         self.timestamp_type = config.timestamp_type
         self.log_append_time = self.timestamp_type == LOG_APPEND_TIME
@@ -53,46 +62,26 @@ class AppendRules(AppendRulesCore):
 
     def check_each_record(self, batch: RecordBatch, now_ms: int) -> None:
         """Raises an error that lists the first MAX_RECORD_ERRORS invalid records (KIP-467)."""
-        errors: list[tuple[int, str]] = []
-        bad_timestamp = False
-        earliest = now_ms - self.timestamp_before_max_ms
-        latest = now_ms + self.timestamp_after_max_ms
-        for index, record in enumerate(batch.records()):
-            if len(errors) == MAX_RECORD_ERRORS:
-                break
-            if self.compact and record.key is None:
-                errors.append(
-                    (
-                        index,
-                        f"{self.topic_partition} is compacted: each record needs a key",
-                    )
-                )
-            elif not self.log_append_time and record.timestamp != NO_TIMESTAMP:
-                if not earliest <= record.timestamp <= latest:
-                    bad_timestamp = True
-                    errors.append(
-                        (
-                            index,
-                            f"record {index} has the timestamp {record.timestamp}, not in [{earliest}, {latest}]",
-                        )
-                    )
+        found = list(islice(self._invalid_records(batch, now_ms), MAX_RECORD_ERRORS))
+        if found:
+            raise _refusal(found)
+
+    def _invalid_records(self, batch: RecordBatch, now_ms: int) -> Iterator[InvalidRecord]:
+        earliest, latest = now_ms - self.timestamp_before_max_ms, now_ms + self.timestamp_after_max_ms
+        max_size = self.max_decompressed_message_bytes if batch.compression else LONG_MAX
+        for index, (timestamp, size, has_key) in enumerate(batch._outlines()):
+            if size > max_size:
+                limit = f"max.decompressed.message.bytes of {self.topic_partition} is {max_size}"
+                yield InvalidRecord(index, f"record {index} decompresses to {size} bytes, but {limit}")
+            elif self.compact and not has_key:
+                yield InvalidRecord(index, f"{self.topic_partition} is compacted: each record needs a key")
+            elif not self.log_append_time and timestamp != NO_TIMESTAMP:
+                if not earliest <= timestamp <= latest:
+                    reason = f"record {index} has the timestamp {timestamp}, not in [{earliest}, {latest}]"
+                    yield InvalidRecord(index, reason, has_bad_timestamp=True)
             elif batch.timestamp_type == LOG_APPEND_TIME:
-                bad_timestamp = True
-                errors.append(
-                    (
-                        index,
-                        f"record {index} claims to have its timestamp from a broker (LogAppendTime)",
-                    )
-                )
-        if not errors:
-            return
-        error: InvalidTimestampError | InvalidRecordError
-        if bad_timestamp:
-            error = InvalidTimestampError(f"records refused, some because of their timestamps: {_some(errors)}")
-        else:
-            error = InvalidRecordError(f"records refused: {_some(errors)}")
-        error.record_errors = errors
-        raise error
+                reason = f"record {index} claims to have its timestamp from a broker (LogAppendTime)"
+                yield InvalidRecord(index, reason, has_bad_timestamp=True)
 
     def recompress(self, batch: RecordBatch) -> RecordBatch:
         """The same records with the topic's compression. They are processed in pieces, to limit the memory use."""
@@ -113,7 +102,14 @@ class AppendRules(AppendRulesCore):
         return RecordBatch(finish_packed(data, self.target_compression))
 
 
-def _some(errors: list[tuple[int, str]]) -> str:
-    """The first three errors, for the message."""
-    more = f" and {len(errors) - 3} more" if len(errors) > 3 else ""
-    return "; ".join(text for _, text in errors[:3]) + more
+def _refusal(records: list[InvalidRecord]) -> InvalidTimestampError | InvalidRecordError:
+    """The error for a batch with these records. Its message names the first three."""
+    more = f" and {len(records) - 3} more" if len(records) > 3 else ""
+    reasons = "; ".join(each.reason for each in records[:3]) + more
+    error: InvalidTimestampError | InvalidRecordError
+    if any(each.has_bad_timestamp for each in records):
+        error = InvalidTimestampError(f"records refused, some because of their timestamps: {reasons}")
+    else:
+        error = InvalidRecordError(f"records refused: {reasons}")
+    error.record_errors = [(each.index_in_batch, each.reason) for each in records]
+    return error

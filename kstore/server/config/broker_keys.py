@@ -153,6 +153,7 @@ log.segment.delete.delay.ms long 60000 cluster 0..
 max.connections int 2147483647 cluster 0..
 max.connections.per.ip int 2147483647 cluster 0..
 max.connections.per.ip.overrides string '' cluster
+max.decompressed.message.bytes int 2147483639 cluster,4 1..2147483639
 max.incremental.fetch.session.cache.slots int 1000 ro 0..
 max.request.partition.size.limit int 2000 ro 1..
 message.max.bytes int 1048588 cluster 0..
@@ -283,7 +284,6 @@ num.recovery.threads.per.data.dir int 1 cluster 1..
 cordoned.log.dirs list '' broker,4
 log.dir.failure.timeout.ms long 30000 ro 1..
 max.connection.creation.rate int 2147483647 cluster 0..
-max.decompressed.message.bytes int 2147483639 cluster,4 1..2147483639
 """,
     "loop": """
 background.threads int 10 cluster 1..

@@ -77,6 +77,12 @@ _ROWS = (
         "A topic with a retention by time refuses a timestamp that is more than an hour ahead",
         other_keys=("log.message.timestamp.difference.max.ms",),
     ),
+    SafeDefault(
+        "max.decompressed.message.bytes",
+        "33554432",
+        "2147483639",
+        "A compressed record may decompress to 32 MiB, or to a larger max.message.bytes",
+    ),
     SafeDefault("share.auto.offset.reset", "earliest", "latest", "A new share group starts at the earliest record"),
     SafeDefault(
         "share.isolation.level", "read_committed", "read_uncommitted", "A share group reads only committed records"
@@ -123,4 +129,7 @@ def with_topic_defaults(config: LogConfig, own_keys: Container[str], defaults: d
     ):
         is_limited = config.has_retention_by_time and "message.timestamp.difference.max.ms" not in own_keys
         config = config._replace(message_timestamp_after_max_ms=int(ahead) if is_limited else LONG_MAX)
+    if (size := defaults.get("max.decompressed.message.bytes")) and "max.decompressed.message.bytes" not in own_keys:
+        highest = int(SAFE_DEFAULTS["max.decompressed.message.bytes"].kafkas_value)
+        config = config._replace(max_decompressed_message_bytes=min(max(int(size), config.max_message_bytes), highest))
     return config

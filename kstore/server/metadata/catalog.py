@@ -73,6 +73,7 @@ def describe_applied(
     applied = log_config(config, configs)
     values = {
         "max.compaction.lag.ms": applied.max_compaction_lag_ms,
+        "max.decompressed.message.bytes": applied.max_decompressed_message_bytes,
         "message.timestamp.after.max.ms": applied.message_timestamp_after_max_ms,
         "segment.bytes": applied.segment_bytes,
         "segment.ms": applied.segment_ms,

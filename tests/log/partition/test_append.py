@@ -1,9 +1,11 @@
 """Validation and conversion of produced batches. The cases are those of Kafka's LogValidatorTest."""
 
+import tracemalloc
+
 import pytest
 
-from kstore._native.batches.batch import RecordBatch
-from kstore._native.batches.builder import BatchBuilder
+from kstore._native.batches.batch import HEADER_SIZE, RecordBatch
+from kstore._native.batches.builder import BatchBuilder, finish_packed
 from kstore.errors import (
     CorruptRecordError,
     DecompressionError,
@@ -372,3 +374,68 @@ def test_topics_level_is_used(codec: str, levels: tuple[int, int]) -> None:
     value = b"".join(b"%d-%d " % (n % 97, n * n % 1013) for n in range(3000))
     sizes = [accept(batch(3, value=value), compression_type=codec, **{key: level}).size_in_bytes for level in levels]
     assert sizes[1] < sizes[0]
+
+
+@pytest.mark.parametrize("compression", [GZIP, SNAPPY, LZ4, ZSTD])
+def test_compressed_record_above_the_limit_is_named(compression: int) -> None:
+    builder = BatchBuilder(compression=compression)
+    for size in (10, 400_000, 10):
+        builder.append(NOW, b"k", bytes(size))
+    records = builder.build()
+    assert accept(bytearray(records), max_decompressed_message_bytes=400_100).count == 3
+    with pytest.raises(InvalidRecordError, match=r"record 1 decompresses to 400009 bytes, but max\.decomp") as refusal:
+        accept(records, max_decompressed_message_bytes=400_000)
+    assert [index for index, _ in refusal.value.record_errors] == [1]
+
+
+def test_limit_of_decompressed_records_leaves_uncompressed_ones_alone() -> None:
+    assert accept(timestamps(NOW), max_decompressed_message_bytes=1).count == 1
+
+
+@pytest.mark.parametrize("config", [{"cleanup_policy": ("compact",)}, {"message_timestamp_after_max_ms": 0}])
+def test_refusal_does_not_hold_a_whole_record(config: dict[str, object]) -> None:
+    builder = BatchBuilder(compression=ZSTD)
+    builder.append(NOW + 1, None, bytes(16 << 20))
+    records = builder.build()
+    tracemalloc.start()
+    try:
+        with pytest.raises((InvalidRecordError, InvalidTimestampError), match="records refused"):
+            accept(records, **config)
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak < 4 << 20
+
+
+def test_invalid_records_are_found_among_very_many_small_ones() -> None:
+    builder = BatchBuilder(compression=LZ4)
+    for index in range(5000):
+        builder.append(NOW, None if index % 1000 == 999 else b"", None)
+    with pytest.raises(InvalidRecordError) as refusal:
+        accept(builder.build(), cleanup_policy=("compact",))
+    assert [index for index, _ in refusal.value.record_errors] == [999, 1999, 2999, 3999, 4999]
+
+
+LZ4_HEADER, LZ4_HEADER_WITH_DICTIONARY = "04224d18604082", "04224d18614001000000d0"
+EMPTY_BLOCK, EMPTY_COMPRESSED_BLOCK = "00000080", "0100000000"
+
+
+def lz4_batch(before: str, after: str = "") -> bytearray:
+    """Its record is an uncompressed block between these bytes."""
+    plain = timestamps(NOW)
+    block = (len(plain) - HEADER_SIZE | 1 << 31).to_bytes(4, "little") + plain[HEADER_SIZE:]
+    return finish_packed(plain[:HEADER_SIZE] + bytes.fromhex(before) + block + bytes.fromhex(after) + bytes(4), LZ4)
+
+
+@pytest.mark.parametrize(
+    "start", [LZ4_HEADER_WITH_DICTIONARY, LZ4_HEADER + EMPTY_BLOCK, LZ4_HEADER + EMPTY_COMPRESSED_BLOCK]
+)
+def test_lz4_frame_that_java_cannot_read_is_refused_but_stays_readable(start: str) -> None:
+    with pytest.raises(InvalidRecordError, match="which Java cannot read"):
+        accept(lz4_batch(start))
+    assert [record.value for record in RecordBatch(lz4_batch(start)).records()] == [b"v"]
+
+
+@pytest.mark.parametrize("end", ["", EMPTY_BLOCK])
+def test_lz4_frame_may_end_with_an_empty_block(end: str) -> None:
+    assert accept(lz4_batch(LZ4_HEADER, end)).count == 1

@@ -122,3 +122,19 @@ def test_check_lists_only_the_defaults_that_differ_for_the_file(tmp_path, capsys
     assert listed() - listed("log.retention.ms=5") == {"log.retention.hours"}
     assert listed(CLUSTER) - listed() == {"default.replication.factor", MIN_ISR}
     assert listed(KAFKA) == set()
+
+
+@pytest.mark.parametrize(
+    ("own", "overrides", "expected"),
+    [
+        ({}, [], 32 << 20),
+        ({"max.message.bytes": "50000000"}, [], 50_000_000),
+        ({}, ["message.max.bytes=50000000"], 50_000_000),
+        ({"max.message.bytes": "2147483647"}, [], 2147483639),
+        ({"max.decompressed.message.bytes": "7"}, [], 7),
+        ({}, ["max.decompressed.message.bytes=7"], 7),
+        ({}, [KAFKA], 2147483639),
+    ],
+)
+def test_compressed_record_may_be_as_large_as_an_uncompressed_one(own, overrides, expected):
+    assert applied("max.decompressed.message.bytes", own, *overrides) == expected

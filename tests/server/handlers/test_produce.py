@@ -679,7 +679,7 @@ def test_a_request_may_hold_slow_and_other_batches_and_refused_ones(client):
 @pytest.mark.extended
 def test_others_are_served_while_a_batch_is_decompressed(broker, client):
     """The batch decompresses to 2 GB; a loop that did this itself would not answer for a second."""
-    client.create_topic("slow.others")
+    client.create_topic("slow.others", max_decompressed_message_bytes="2100000000")
     records = b"".join(compress_pieces(CODECS["zstd"], record_of_zeros(2_000_000_000)))
     slow = finish_packed(bytearray(batch(b"x")[:RECORDS]) + records, CODECS["zstd"])
     client.send(produce_request({("slow.others", 0): bytes(slow)}), 9)

@@ -6,7 +6,7 @@ from kstore.server.config.config_keys import STORE_PREFIX, base_name, has_store,
 
 NO_AUTHORIZER = "without authorizer.class.name every client may do everything; set that key, or leave this one out"
 NO_ENCODER = "only a broker with zookeeper.connect encrypts the passwords that it stores; leave this key out"
-UNENFORCED_LIMITS = ("max.connection.creation.rate", "max.decompressed.message.bytes")
+UNENFORCED_LIMITS = ("max.connection.creation.rate",)
 
 
 def missing_protections(given: Mapping[str, str]) -> Iterator[tuple[str, str]]:
