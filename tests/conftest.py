@@ -12,6 +12,7 @@ import pytest
 pytest_plugins = [
     "tests.fix_broker",
     "tests.fix_cold",
+    "tests.fix_frames",
     "tests.fix_fuse",
     "tests.fix_kafka",
     "tests.fix_kstore",

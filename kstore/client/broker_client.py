@@ -30,6 +30,7 @@ from kstore.client.connection import ClientConnection, Response
 from kstore.client.identity import CheckPeer
 from kstore.cluster.image import BrokerEndpoint
 from kstore.errors import BrokerUnreachableError, KstoreError, SaslAuthenticationError
+from kstore.errors.frames import drop_frames
 from kstore.protocol.schema import Message, RequestMessage, ResponseType
 from kstore.rate_limited_logger import RateLimitedLogger
 
@@ -364,7 +365,7 @@ class BrokerClient:
             link = await attempt
         except (ssl.SSLError, SaslAuthenticationError) as error:
             # Log the failed authentication, because it needs an operator and callers retry quietly.
-            reason = f"failed authentication with {self.host}:{self.port}: {error}"
+            reason = f"failed authentication with {self.host}:{self.port}: {drop_frames(error)}"
             refusals.log((self.host, self.port), logging.ERROR, "%s", reason)
             raise BrokerUnreachableError(reason) from None
         except OSError as error:

@@ -15,6 +15,7 @@ from kstore.cluster.topic_changes import TooManyRecordsError, check_size, config
 from kstore.cluster.topic_names import validate_topic_name
 from kstore.config_def import ConfigKey
 from kstore.errors import ConfigError, InvalidRequestError, KafkaError, UnknownTopicOrPartitionError
+from kstore.errors.frames import drop_frames
 from kstore.errors.kafka_words import worded
 from kstore.log.topic_keys import TOPIC_KEYS
 from kstore.protocol.messages.metadata_records import ConfigRecord
@@ -73,14 +74,14 @@ async def change_configs(context: Context, wishes: Sequence[Wish], *, validate_o
             except TooManyRecordsError:
                 raise
             except KafkaError as error:
-                refusals.append(error)
+                refusals.append(drop_frames(error))
         return [] if validate_only else list(records)
 
     try:
         wishes = await with_tiering_checks(context, wishes)
         await context.topics.change_configs([(wish.resource_type, wish.name) for wish in wishes], decide)
     except KafkaError as error:
-        return [error] * len(wishes)
+        return [drop_frames(error)] * len(wishes)
     if not validate_only:
         log_unknown_keys(records)
         accepted = {

@@ -120,6 +120,7 @@ class LazyThreads(Executor):
                 result = do()
             except BaseException as error:
                 future.set_exception(error)
+                del future  # The error's traceback holds this frame, so both would wait for the garbage collector.
             else:
                 future.set_result(result)
 

@@ -15,12 +15,13 @@ from functools import partial
 
 from kstore._native.requests.coordinator_append import ALL_REPLICAS, CoordinatorAppend
 from kstore._native.requests.markers import marker_batch
+from kstore.errors.frames import drop_frames
 from kstore.isolation import log_failure
 
 
 cpdef int send_responses(object decision) except -1:
     for pending, result in decision.responses:  # `pending` is what the handler gave as the ticket
-        pending.complete(result)
+        pending.complete(drop_frames(result) if isinstance(result, BaseException) else result)
     return 0
 
 

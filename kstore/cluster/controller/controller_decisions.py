@@ -60,6 +60,7 @@ from kstore.errors import (
     StaleBrokerEpochError,
     UnknownTopicOrPartitionError,
 )
+from kstore.errors.frames import drop_frames
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.steps import Steps
 
@@ -366,7 +367,7 @@ class ControllerDecisions:
             try:
                 writes[key] = self._elect_preferred(key) if kind == PREFERRED else self._elect_any(key)
             except KafkaError as error:
-                refusals[key] = error
+                refusals[key] = drop_frames(error)
         name = "preferred" if kind == PREFERRED else "unclean"
         return self._plan(writes, f"{name} election of an administrator"), refusals
 
@@ -441,7 +442,7 @@ class ControllerDecisions:
             try:
                 after = self._reassign(key, target, keeps_counts=keeps_counts)
             except KafkaError as error:
-                refusals[key] = error
+                refusals[key] = drop_frames(error)
             else:
                 if after is not None:
                     writes[key] = after

@@ -12,6 +12,7 @@ from typing import Protocol
 
 from kstore._native.groups.last_records import KeptRecord, LastRecords
 from kstore.errors import CorruptRecordError
+from kstore.errors.frames import drop_frames
 from kstore.protocol.messages.group_records import OffsetCommitValue
 from kstore.replica.partition import Partition
 from kstore.server.coordinators.sound_reads import sound_reads
@@ -66,5 +67,5 @@ def replay(shard: Replayable, record: KeptRecord) -> CorruptRecordError | None:
             base_offset, value = record.previous
             with suppress(CorruptRecordError):
                 shard.replay(record.key, value, offset=base_offset, producer_id=record.producer_id)
-        return error
+        return drop_frames(error)
     return None

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.errors import KafkaError
+from kstore.errors.frames import drop_frames
 from kstore.model import TopicPartition
 from kstore.server.coordinators.coordinator import Completable, Coordinator
 from kstore.server.coordinators.internal_topic import InternalTopic
@@ -83,7 +84,7 @@ class GroupCoordinator(Coordinator["GroupRunner"]):
             try:
                 yield runner.shard.list_groups(states, types)
             except KafkaError as error:
-                yield error
+                yield drop_frames(error)
 
     def by_shard(self, group_ids: Collection[str]) -> "dict[int, list[str]]":
         """Groups the ids by their partition of the offsets topic."""

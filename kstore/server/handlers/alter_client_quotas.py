@@ -14,6 +14,7 @@ from kstore._native.network.connection import Request
 from kstore.cluster.quotas.entity import Entity, parts_of
 from kstore.cluster.quotas.keys import QuotaChanges, check_value, keys_of
 from kstore.errors import InvalidRequestError, KafkaError
+from kstore.errors.frames import drop_frames
 from kstore.protocol.messages.alter_client_quotas import AlterClientQuotasRequest, AlterClientQuotasResponse
 from kstore.server.access.actions import ALTER_CLUSTER_CONFIGS
 from kstore.server.context import Context
@@ -45,7 +46,7 @@ async def alter(context: Context, asked: AlterClientQuotasRequest) -> AlterClien
     try:
         failures = {} if asked.validate_only else await context.quota_store.change(changes)
     except KafkaError as error:
-        failures = dict.fromkeys(changes, error)
+        failures = dict.fromkeys(changes, drop_frames(error))
     results += [result(entry, failures.get(entity)) for entity, entry in accepted.items()]
     return AlterClientQuotasResponse(entries=results)
 

@@ -10,6 +10,7 @@ from kstore.cluster.access.acl import Acl
 from kstore.cluster.access.networks import NETWORKS_FROM
 from kstore.cluster.access.records import acl_from_fields
 from kstore.errors import KafkaError, UnsupportedVersionError
+from kstore.errors.frames import drop_frames
 from kstore.errors.kafka_words import client_message
 from kstore.protocol.messages.create_acls import CreateAclsRequest, CreateAclsResponse
 from kstore.server.access.actions import ALTER_CLUSTER
@@ -41,7 +42,7 @@ def parse(creation: CreateAclsRequest.AclCreation, metadata_version: int) -> Acl
             # An older Kafka in the cluster, or later on the directory, would ignore the ACL.
             raise UnsupportedVersionError(f"the host {acl.host} needs metadata.version {NETWORKS_FROM} (Kafka 4.4)")
     except KafkaError as error:
-        return error
+        return drop_frames(error)
     return acl
 
 

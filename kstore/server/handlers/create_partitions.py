@@ -11,6 +11,7 @@ from kstore._native.network.connection import Request
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import Placement, TooManyRecordsError, check_size, grow_topic
 from kstore.errors import NONE, InvalidRequestError, KafkaError, PartlyRefusedError, UnknownTopicOrPartitionError
+from kstore.errors.frames import drop_frames
 from kstore.errors.kafka_words import client_message, worded
 from kstore.protocol.messages.create_partitions import CreatePartitionsRequest, CreatePartitionsResponse
 from kstore.protocol.schema import Message
@@ -40,7 +41,7 @@ async def create(context: Context, request: Request, asked: CreatePartitionsRequ
             except TooManyRecordsError:
                 raise
             except KafkaError as error:
-                refusals[topic.name] = error
+                refusals[topic.name] = drop_frames(error)
         return [] if asked.validate_only else records
 
     try:
@@ -48,7 +49,7 @@ async def create(context: Context, request: Request, asked: CreatePartitionsRequ
     except PartlyRefusedError as error:
         refusals |= error.refusals
     except KafkaError as error:
-        refusals = {topic.name: error for topic in wanted}
+        refusals = {topic.name: drop_frames(error) for topic in wanted}
     repeated = [name for name, count in mentions.items() if count > 1]
     refusals |= {
         name: worded(InvalidRequestError(f"{name!r} is in the request more than once"), "Duplicate topic name.")

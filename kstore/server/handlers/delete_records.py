@@ -24,6 +24,7 @@ from kstore.errors import (
     RequestTimedOutError,
     UnknownTopicOrPartitionError,
 )
+from kstore.errors.frames import drop_frames
 from kstore.log.cleaner import deleted_head
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
@@ -103,7 +104,7 @@ def move_starts(
             else:
                 starts[key] = archived[partition] = partition.deletion_offset(offset)
         except KafkaError as error:
-            starts[key] = error
+            starts[key] = drop_frames(error)
     return starts, archived
 
 
@@ -112,7 +113,7 @@ async def move_archived_start(context: Context, partition: Partition, offset: in
         await context.archives.delete_records(partition, offset, timeout_ms)
         start, effects = partition.delete_records(offset)
     except KafkaError as error:
-        return error
+        return drop_frames(error)
     context.effects.deliver(effects)
     return start
 
@@ -176,7 +177,7 @@ def state_of(context: Context, key: tuple[str, int], start: int | KafkaError) ->
         partition = context.replicas.get(*key)
         low_watermark = partition.low_watermark
     except KafkaError as error:
-        return error
+        return drop_frames(error)
     if partition.log.stored_start_offset < start:
         return KafkaStorageError(f"the log start of {partition.topic_partition} could not be stored")
     if low_watermark >= start:

@@ -15,6 +15,7 @@ from kstore._native.groups.rows import DescribedMember
 from kstore._native.network.connection import Request
 from kstore.coordinator.group.results import CLASSIC, GroupDescription
 from kstore.errors import NONE, GroupIdNotFoundError, KafkaError
+from kstore.errors.frames import drop_frames
 from kstore.errors.kafka_words import client_message, worded
 from kstore.protocol.messages.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse
 from kstore.protocol.schema import as_structs
@@ -62,7 +63,7 @@ def answer(context: Context, request: Request, asked: DescribeGroupsRequest) -> 
                     operations = authorizer.operations(request, GROUP_ACTIONS, group_id)
                     group = group._replace(authorized_operations=operations)
             except KafkaError as error:
-                group = GroupRow(group_id, error_code=error.code)
+                group = GroupRow(group_id, error_code=drop_frames(error).code)
             groups.append(group)
     return DescribeGroupsResponse(groups=as_structs(DescribeGroupsResponse.DescribedGroup, groups))
 

@@ -40,6 +40,7 @@ from kstore.errors import (
     UnknownTopicOrPartitionError,
     UnsupportedCompressionTypeError,
 )
+from kstore.errors.frames import drop_frames
 from kstore.log.partition.append import CheckedBatch, SlowBatchError, single_batch
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.partition import Partition
@@ -180,7 +181,7 @@ class ProduceOperation(ProduceCore):
             single_batch(self.buffer, position, size)
             check_compression(self.buffer, position, size, self.request.api_version)
         except KafkaError as error:
-            return error
+            return drop_frames(error)
         return InvalidRequiredAcksError(f"acks is {acks}, not -1, 0 or 1")
 
     # --- checks in a thread, while the event loop is the limit ---
@@ -230,7 +231,7 @@ class ProduceOperation(ProduceCore):
             self.handler.context.flusher.when_writable(partition, None)
         elif isinstance(reason, KstoreError) and not isinstance(reason, SlowBatchError):
             raise reason
-        return SlowAppend(slot, partition, reason)
+        return SlowAppend(slot, partition, drop_frames(reason) if isinstance(reason, KstoreError) else reason)
 
     def append_later(self, slow: list[SlowAppend]) -> object:
         # Later requests of this connection have to wait, because batches of a producer are appended in order.
@@ -280,7 +281,7 @@ class ProduceOperation(ProduceCore):
                 self.check_order(partition, position, size)
                 return self.append(slot, context.clock.now_ms(), checked)
             except (SlowBatchError, DiskWaitError) as error:
-                reason = error.with_traceback(None)  # the traceback would keep this frame and its buffers alive
+                reason = drop_frames(error)
             except KafkaError as error:
                 return self.on_refusal(slot, partition, error)
 
@@ -299,6 +300,7 @@ class ProduceOperation(ProduceCore):
         fail_request(self.request, error)
 
     def fail_batch(self, slot: int, error: KafkaError) -> ProduceResult:
+        drop_frames(error)
         errors, message = getattr(error, "record_errors", None), str(error) or None
         result = ProduceResult(self.payload[slot][1], error.code, record_errors=errors, error_message=message)
         self.payload.fail(slot, result)

@@ -19,6 +19,7 @@ from kstore.errors import (
     CoordinatorNotAvailableError,
     KafkaError,
 )
+from kstore.errors.frames import drop_frames
 from kstore.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest, TxnOffsetCommitResponse
 from kstore.protocol.schema import as_structs
 from kstore.replica.partition import Partition
@@ -101,7 +102,7 @@ class TransactionalCommit:
         try:
             await self._add_partition()
         except KafkaError as error:
-            self._pending.complete(commit_append_error(error))
+            self._refuse(error)
         else:
             self._verify_and_write()
 
@@ -109,7 +110,7 @@ class TransactionalCommit:
         try:
             verification = self._verify()
         except KafkaError as error:
-            self._pending.complete(commit_append_error(error))
+            self._refuse(error)
         else:
             if verification is None:
                 self._write()
@@ -121,10 +122,13 @@ class TransactionalCommit:
         try:
             verification.check()
         except KafkaError as error:
-            self._pending.complete(commit_append_error(error))
+            self._refuse(error)
         else:
             self._write()
             self._context.effects.end_turn()
+
+    def _refuse(self, error: KafkaError) -> None:
+        self._pending.complete(commit_append_error(drop_frames(error)))
 
     def _partition(self) -> Partition:
         index = self._context.groups.partition_for(self._commit.group_id)

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from kstore.errors import KafkaError, KafkaStorageError, ReplicaNotAvailableError
+from kstore.errors.frames import drop_frames
 from kstore.model import TopicPartition
 from kstore.server.log_dir_moves.move_quota import CopyPace
 from kstore.server.log_dir_moves.replica_move import ReplicaMove
@@ -45,7 +46,7 @@ class LogDirMoves:
             moves.begin(key, path, self._context.clock.now_ms())
         except KafkaError as error:
             log.warning("%s is not moved to %s: %s", key, path, error)
-            return error
+            return drop_frames(error)
         self.resume()
         return None
 

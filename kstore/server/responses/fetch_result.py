@@ -13,6 +13,7 @@ from kstore.errors import (
     UnknownTopicOrPartitionError,
     UnsupportedCompressionTypeError,
 )
+from kstore.errors.frames import drop_frames
 from kstore.server.context import Context
 
 # After these errors Kafka responds with an empty list of aborted transactions, after all others with null.
@@ -49,6 +50,6 @@ def _refusal(context: Context, topic: str | None, index: int, current_leader_epo
     try:
         context.replicas.get(topic, index).require_leader(current_leader_epoch)
     except KafkaError as error:
-        return error
+        return drop_frames(error)
     facts = f"the request does not come from a follower of {topic}-{index}"
     return NotLeaderOrFollowerError(facts) if current_leader_epoch < 0 else UnknownLeaderEpochError(facts)

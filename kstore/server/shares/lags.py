@@ -5,6 +5,7 @@ from collections.abc import Collection
 
 from kstore.error_names import error_name
 from kstore.errors import BrokerUnreachableError, KafkaError, LeaderNotAvailableError, error_of
+from kstore.errors.frames import drop_frames
 from kstore.model import LATEST_TIMESTAMP, TopicPartition
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
 from kstore.replica.partition import CONSUMER
@@ -34,7 +35,7 @@ def _own_end_offset(client: StateClient, key: TopicPartition) -> int | KafkaErro
         partition = client.context.replicas.get(*key)
         partition.require_leader(partition.leader_epoch)
     except KafkaError as error:
-        return error
+        return drop_frames(error)
     return partition.log.high_watermark
 
 

@@ -16,6 +16,7 @@ from kstore.errors import (
     OperationNotAttemptedError,
     error_of,
 )
+from kstore.errors.frames import drop_frames
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 from kstore.server.coordinators.coordinator import Coordinator
@@ -112,7 +113,7 @@ class Addition:
                 verify_only=False,
             )
         except KafkaError as error:
-            return error
+            return drop_frames(error)
         failed = {code for code in codes.values() if code != NONE}
         if not failed:
             self._markers_before = {each: offset for each, offset in markers.items() if each.topic_partition in codes}

@@ -26,6 +26,7 @@ from kstore.errors import (
     TransactionAbortableError,
     error_of,
 )
+from kstore.errors.frames import drop_frames
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 from kstore.server.coordinators.coordinator import Coordinator
@@ -128,7 +129,7 @@ async def _ask_about(others: "OtherBrokers", coordinator: TopicPartition, group:
         )
     except KafkaError as error:
         for each in group:
-            each.response = error
+            each.response = drop_frames(error)
     else:
         for key, each in zip(keys, group, strict=True):
             each.response = codes[key]

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from kstore._native.network.connection import PENDING, Request
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE
 from kstore.errors import KafkaError, RequestTimedOutError
+from kstore.errors.frames import drop_frames
 from kstore.errors.kafka_words import client_message
 from kstore.protocol.api_keys import Api
 from kstore.protocol.messages import schema
@@ -79,7 +80,7 @@ def refusal_of_topic(context: Context, request: Request, wish: Wish) -> KafkaErr
     try:
         wish.after(context.topics.image.topic_config(wish.name), find_topic_key)
     except KafkaError as error:
-        return context.authorizer.denial(request, ALTER_TOPIC_CONFIGS, wish.name) or error
+        return context.authorizer.denial(request, ALTER_TOPIC_CONFIGS, wish.name) or drop_frames(error)
     return None
 
 
@@ -92,7 +93,7 @@ def refusal_of(context: Context, request: Request, wish: Wish) -> KafkaError | N
         context.authorizer.require(request, ALTER_CLUSTER_CONFIGS)
         is_unchanged = not decide_one(context, context.topics.image, wish)
     except KafkaError as error:
-        return error
+        return drop_frames(error)
     if is_unchanged and wish.name and context.secured_listeners is not None:
         # Operators set the same location again after replacing a store on the disk.
         context.secured_listeners.reload(context.config)

@@ -27,6 +27,7 @@ from kstore.errors import (
     TopicAlreadyExistsError,
     UnknownServerError,
 )
+from kstore.errors.frames import drop_frames
 from kstore.errors.kafka_words import worded
 from kstore.model import TopicPartition
 from kstore.server.backends.zookeeper.controller.executor import PlanExecutor, Responses
@@ -152,7 +153,7 @@ class ControllerApi:
             except NotControllerError:
                 raise
             except KafkaError as error:
-                refusals[name] = error
+                refusals[name] = drop_frames(error)
 
         await pipelined(expand, changes.expanded)
         expanded = {name: topic for name, topic in changes.expanded.items() if name not in refusals}
@@ -173,7 +174,7 @@ class ControllerApi:
                 try:
                     plan = decisions.alter_partition(key, proposal, broker_epoch=broker_epoch)
                 except KafkaError as error:
-                    results[key] = error
+                    results[key] = drop_frames(error)
                 else:
                     results[key] = None
                     writes.update(plan.writes)

@@ -13,6 +13,7 @@ from kstore.cluster.zk.client_calls import zookeeper_call
 from kstore.cluster.zk.session import ZkSession
 from kstore.cluster.zk.stores import quota_znodes
 from kstore.errors import CorruptMetadataError, KafkaError, RequestTimedOutError
+from kstore.errors.frames import drop_frames
 from kstore.server.backends.zookeeper.stores.change_listener import StartTask
 from kstore.server.backends.zookeeper.stores.znode_mirror import ZnodeMirror
 from kstore.server.quotas.client_quotas import ClientQuotas
@@ -36,7 +37,7 @@ class ZooKeeperQuotas(ZnodeMirror[Entity, QuotaValues]):
             except RequestTimedOutError:
                 raise  # give up, because each further entity would wait as long
             except KafkaError as error:
-                failures[entity] = error
+                failures[entity] = drop_frames(error)
         await self.refresh()
         return failures
 
