@@ -38,7 +38,8 @@ cdef int refuse_short(Cursor* c, Py_ssize_t need) except -1:
 
 
 cdef int refuse_allowance(Cursor* c) except -1:
-    refuse(c, f"{c.end - c.start} bytes that would grow beyond the memory allowed for them")
+    limit = f"{ALLOWANCE_FACTOR} times their size plus {ALLOWANCE_BASE >> 20} MiB"
+    refuse(c, f"{c.end - c.start} bytes that would grow beyond the memory allowed for them, which is {limit}")
 
 
 cdef str decode_text(Cursor* c, bytes_ptr p, Py_ssize_t size):

@@ -19,7 +19,7 @@ from kstore.server.apis import CLUSTER_APIS, QUESTIONS
 from kstore.server.context import Context
 from kstore.server.network.inter_broker_listener import require_broker
 from kstore.server.network.old_clients import unsupported_version
-from kstore.server.responses.failure import failure_response
+from kstore.server.responses.failure import failure_response, reason_to_close
 from kstore.server.responses.respond import respond
 
 log = logging.getLogger(__name__)
@@ -65,5 +65,5 @@ class Dispatcher(DispatcherCore):
             raise InvalidRequestError(str(error)) from error
         frame = failure_response(request, error, bytes(request.buffer[request.position : request.limit]))
         if frame is None:
-            raise InvalidRequestError(f"internal error: {error}") from error
+            raise InvalidRequestError(reason_to_close(error)) from error
         return frame

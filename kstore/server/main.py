@@ -8,6 +8,7 @@ import gc
 import os
 import signal
 import sys
+import threading
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
@@ -24,6 +25,8 @@ if TYPE_CHECKING:
 # After each system call the event loop waits this long for a thread that runs Python. The default is 5 ms. Only this
 # program sets it, because the library and the fixtures run in their user's interpreter.
 SWITCH_INTERVAL_S = 0.0002
+# A limit such as `ulimit -d` counts the whole stack of each thread. The usual 8 MiB would take 160 MB of it.
+STACK_BYTES = 2 * 1024 * 1024
 DEFAULT_PORT = 9092
 
 
@@ -247,6 +250,7 @@ def run_broker(options: argparse.Namespace) -> int:
     gc.freeze()  # until the logs are loaded
     gc.enable()
     sys.setswitchinterval(SWITCH_INTERVAL_S)
+    threading.stack_size(STACK_BYTES)
     if config.remote_store is not None:
         from kstore._native.system import calls
 

@@ -13,6 +13,7 @@ from kstore._native.network.turn_scheduler import TurnScheduler, TurnTaker
 from kstore.errors import InvalidRequestError
 
 PENDING: object
+OUT_OF_MEMORY: str
 
 class Request:
     @property
@@ -57,6 +58,7 @@ class Connection(TurnTaker):
         readers: Executor | None = None,
         durations: list[Durations] | None = None,
         tls: TlsStream | None = None,
+        on_unsent: Callable[[Connection, int], None] | None = None,
     ) -> None: ...
 
     principal: str

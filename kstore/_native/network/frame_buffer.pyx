@@ -6,7 +6,8 @@ A frame is a length (int32, big-endian) and that many bytes: a request header an
               ^ start                           ^ end            ^ capacity
 
 Always true:
-- The buffer grows with the bytes that have arrived, never with the length that a frame announces.
+- The buffer grows with the bytes that have arrived, not with the length that a frame announces. Only while the pool
+  for small frames is strained does it take up to 2 MiB at once (`grown_capacity`).
 - The connection receives only when the buffer has no complete frame. So a full buffer always has to grow.
 - Only `make_room` and a receive overwrite the bytes of a handled frame, which a request may still borrow. A new
   capacity is a new bytearray, so the borrower keeps the old one.
@@ -19,7 +20,7 @@ from libc.string cimport memcpy, memmove
 
 from kstore._native.buffer cimport load_u16
 from kstore._native.libkstore cimport ks_frame_claim
-from kstore._native.network.memory_budget cimport FIRST_CAPACITY, BudgetedBuffer, MemoryBudget, Pool, counted
+from kstore._native.network.memory_budget cimport FIRST_CAPACITY, LARGE, BudgetedBuffer, MemoryBudget, Pool, counted
 from kstore._native.network.sockets cimport receive_from
 
 cdef enum:
@@ -122,21 +123,36 @@ cdef class FrameBuffer(BudgetedBuffer):
         return LENGTH_BYTES + <Py_ssize_t>ks_frame_claim(self.first_byte())
 
     cdef Py_ssize_t grown_capacity(self) noexcept:
-        """Twice the capacity. Beyond READ_AHEAD the buffer grows only as far as the next frame needs."""
+        """Twice the capacity. Beyond READ_AHEAD the buffer grows only as far as the next frame needs.
+
+        If memory is scarce, a frame takes all that it needs of the small pool, or moves to the large one. Otherwise
+        many buffers would grow step by step until the pool is full, and none of their frames could be completed.
+        """
         if self.capacity == 0:
             return FIRST_CAPACITY
+        if self.capacity <= LARGE and self.needed_bytes() > self.capacity:
+            if self.refusal_number or self.budget.small.is_strained():
+                return min(self.needed_bytes(), 2 * LARGE)
         if self.capacity < READ_AHEAD:
             return min(self.capacity * 2, READ_AHEAD)
         return max(min(self.capacity * 2, self.needed_bytes()), self.capacity)
 
     cdef bint resize(self, Py_ssize_t capacity) except -1:
-        """Moves the content to a new bytearray of `capacity` bytes. False if the budget is exhausted."""
+        """Moves the content to a new bytearray of `capacity` bytes. False if the budget is exhausted.
+
+        After a MemoryError the content is lost.
+        """
         cdef Py_ssize_t held = self.end - self.start
         if capacity < held:
             raise AssertionError(f"{held} received bytes do not fit into a buffer of {capacity} bytes")
         if not self.budget.change(self, self.capacity, capacity):
             return False
-        data = bytearray(capacity) if capacity else None
+        try:
+            data = bytearray(capacity) if capacity else None
+        except MemoryError:
+            self.budget.change(self, capacity, 0)
+            self.data, self.capacity, self.start, self.end = None, 0, 0, 0
+            raise
         if held:
             memcpy(PyByteArray_AS_STRING(data), self.first_byte(), held)
         self.data, self.capacity = data, capacity

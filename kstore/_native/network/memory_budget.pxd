@@ -1,11 +1,19 @@
 cdef enum:
     FIRST_CAPACITY = 8 * 1024
+    # Frames above this size share the pool for large frames.
+    LARGE = 1024 * 1024
 
 
 cdef class BudgetedBuffer:
     cdef Py_ssize_t capacity
     # The callback of `MemoryBudget.wait`, or None if the buffer does not wait.
     cdef object on_memory
+    # The bytes that a pool has refused it last.
+    cdef Py_ssize_t refused_size
+    # The value of `Pool.refusals` after its first refusal. It is 0 again when the buffer gets memory.
+    cdef long long refusal_number
+    # At its last refusal, its connection had completed a request before.
+    cdef bint has_known_client
 
 
 cdef class Pool:
@@ -14,7 +22,13 @@ cdef class Pool:
     # The buffer that may take more although the limit is reached.
     cdef readonly BudgetedBuffer privileged
     cdef object waiting
+    # The number of buffers that have begun to wait so far.
+    cdef long long refusals
 
+    cdef inline bint is_strained(self) noexcept:
+        return self.used > self.limit // 2
+
+    cdef bint has_room(self, BudgetedBuffer buffer, Py_ssize_t size) noexcept
     cdef bint take(self, BudgetedBuffer buffer, Py_ssize_t size)
     cdef void give(self, Py_ssize_t size)
     cdef void leave(self, BudgetedBuffer buffer)

@@ -5,10 +5,6 @@ from cpython.pyport cimport PY_SSIZE_T_MAX
 
 from collections import deque
 
-cdef enum:
-    # Frames above this size share the pool for large frames.
-    LARGE = 1024 * 1024
-
 
 cdef class BudgetedBuffer:
     """The part of a connection's receive buffer that the budget knows."""
@@ -17,7 +13,12 @@ cdef class BudgetedBuffer:
 @cython.final
 cdef class Pool:
     """Memory for incomplete requests. Above `limit` only one buffer, the privileged one, may take more, so that at
-    least one frame can always be completed."""
+    least one frame can always be completed.
+
+    The last quarter is a reserve, so that others need not wait behind a crowd of clients that have stopped in the
+    middle of their requests. Of the waiting buffers, only the newest may use all of it. Those of clients that have
+    completed a request before may use half of it.
+    """
 
     def __cinit__(self, Py_ssize_t limit):
         self.limit = limit
@@ -25,11 +26,20 @@ cdef class Pool:
         self.privileged = None
         self.waiting = deque()
 
+    cdef bint has_room(self, BudgetedBuffer buffer, Py_ssize_t size) noexcept:
+        cdef Py_ssize_t reserve = self.limit // 4
+        cdef long long newer = 0 if buffer.refusal_number == 0 else self.refusals - buffer.refusal_number
+        if newer * size < reserve:
+            return size <= self.limit - self.used
+        return size <= self.limit - self.used - (reserve // 2 if buffer.has_known_client else reserve)
+
     cdef bint take(self, BudgetedBuffer buffer, Py_ssize_t size):
-        if size > self.limit - self.used and buffer is not self.privileged:
+        if not self.has_room(buffer, size) and buffer is not self.privileged:
             if self.privileged is not None:
+                buffer.refused_size = size
                 return False
             self.privileged = buffer
+        buffer.refusal_number = 0
         self.used += size
         return True
 
@@ -46,9 +56,12 @@ cdef class Pool:
 
     cdef void admit(self):
         cdef BudgetedBuffer buffer
-        admitted = self.waiting
+        candidates = self.waiting
         self.waiting = deque()
-        for buffer in admitted:
+        for buffer in candidates:
+            if self.privileged is not None and not self.has_room(buffer, buffer.refused_size):
+                self.waiting.append(buffer)
+                continue
             on_memory, buffer.on_memory = buffer.on_memory, None
             if on_memory is not None:
                 on_memory()
@@ -80,6 +93,10 @@ cdef class MemoryBudget:
         """True if the buffer may take more although a limit is reached."""
         return buffer is self.small.privileged or buffer is self.large.privileged
 
+    def is_awaited(self, BudgetedBuffer buffer not None):
+        """True if the buffer holds memory of a pool for which a connection waits."""
+        return counted(buffer.capacity) > 0 and len(self.pool_of(buffer.capacity).waiting) > 0
+
     cdef Pool pool_of(self, Py_ssize_t capacity):
         return self.large if capacity > LARGE else self.small
 
@@ -99,12 +116,16 @@ cdef class MemoryBudget:
     cdef bint is_strained_by(self, BudgetedBuffer buffer):
         """True if an unused buffer must be freed at once."""
         cdef Pool pool = self.pool_of(buffer.capacity)
-        return pool.privileged is buffer or pool.used > pool.limit // 2
+        return pool.privileged is buffer or pool.is_strained()
 
     cdef int wait(self, BudgetedBuffer buffer, Py_ssize_t capacity, object on_memory) except -1:
         """After `change` has refused `capacity`, calls `on_memory` once, when memory may be free."""
+        cdef Pool pool = self.pool_of(capacity)
+        if buffer.refusal_number == 0:
+            pool.refusals += 1
+            buffer.refusal_number = pool.refusals
         buffer.on_memory = on_memory
-        self.pool_of(capacity).waiting.append(buffer)
+        pool.waiting.append(buffer)
         return 0
 
     cdef int cancel_wait(self, BudgetedBuffer buffer) except -1:

@@ -104,6 +104,7 @@ cdef class SendQueue:
             return SOCKET_FAILED
         if self.advance(sent, size):
             self.size -= size
+            self.parts[self.index - 1] = None
         return KEEP_SENDING
 
     cdef int send_slice(self, int fd, object part) except -1:

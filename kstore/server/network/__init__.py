@@ -1,2 +1,2 @@
 """Listening sockets and connections, in dependency order: event_loop, binding, connection_limits, old_clients,
-listener, inter_broker_listener."""
+unsent_responses, listener, inter_broker_listener."""

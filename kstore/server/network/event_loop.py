@@ -5,6 +5,7 @@ when the loop has a timer or a descriptor that is due. So a request needs no tur
 """
 
 import asyncio
+import logging
 import selectors
 import signal
 import socket
@@ -18,6 +19,7 @@ from typing import Any, TypeVar, TypeVarTuple
 from kstore._native.network.callbacks import Callbacks
 from kstore._native.network.poller import Poller
 from kstore._native.system_clock import monotonic_s
+from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.lazy_threads import LazyThreads
 
 Arguments = TypeVarTuple("Arguments")
@@ -61,6 +63,7 @@ class BrokerLoop(asyncio.SelectorEventLoop):
         self._handlers: dict[int, object] = {}
         self._completions: deque[Callable[[], object]] = deque()
         self._polled_readers: dict[int, Callable[[], object]] = {}
+        self._failures = RateLimitedLogger(logging.getLogger("asyncio"))
         super().__init__(self._waits)
         self._waits.callbacks = Callbacks(self, self._ready)
         self.call_soon = self._waits.callbacks.call_soon  # type: ignore[method-assign, assignment]
@@ -114,6 +117,14 @@ class BrokerLoop(asyncio.SelectorEventLoop):
                 self._completions.popleft()()
             except Exception as error:
                 self.call_exception_handler({"message": "a completion failed", "exception": error})
+
+    def default_exception_handler(self, context: dict[str, Any]) -> None:
+        """Limits the rate of the reports, because a callback may fail in every turn, as when memory has run out."""
+        error = context.get("exception")
+        if isinstance(error, Exception):
+            self._failures.log(type(error), logging.ERROR, "%s", context["message"], exc_info=error)
+        else:
+            super().default_exception_handler(context)
 
     def call_at(
         self,

@@ -38,6 +38,7 @@ from kstore.server.network.binding import LOCALHOST, listening_sockets
 from kstore.server.network.connection_limits import ConnectionLimits, host_names, limits_of_hosts
 from kstore.server.network.event_loop import BrokerLoop
 from kstore.server.network.old_clients import OldClientError, OldClients
+from kstore.server.network.unsent_responses import UnsentResponses
 from kstore.server.time_slices import has_waiting_slices
 
 if TYPE_CHECKING:
@@ -51,6 +52,8 @@ log = logging.getLogger(__name__)
 SWEEP_MS = 1000
 # How long an incomplete request may hold the last of the request memory without receiving a byte.
 STALL_MS = 10_000
+# The same for any incomplete request, if others wait for its memory and only its client is to blame.
+AWAITED_STALL_MS = 1000
 # Time limit for receiving a whole frame while other connections wait for request memory.
 LONGEST_FRAME_MS = 30_000
 
@@ -90,6 +93,7 @@ class Listeners:
         self.is_refusing = False
         # API key -> histogram of the response times.
         self.durations = [Durations() for _ in range(HIGHEST_API_KEY + 1)]
+        self.unsent_responses = UnsentResponses(config.queued_max_request_bytes, loop.time)
         self._budget = MemoryBudget(config.queued_max_request_bytes)
         self._idle_ms: dict[Connection, int] = {}
         # Connection -> (requests dispatched, ms that its next request has been incomplete while others waited for
@@ -241,17 +245,29 @@ class Listeners:
         if self._warnings > WARNINGS_A_SWEEP:
             log.warning("closed %d more connections", self._warnings - WARNINGS_A_SWEEP)
         self._warnings = 0
+        # All are judged before one is closed, because that ends the waits for its memory.
+        closing: dict[Connection, str | None] = {}
         for connection in list(self.connections):
             active = connection.progressed
             stalled = connection.release_idle()
             idle_ms = 0 if active else self._idle_ms.get(connection, 0) + SWEEP_MS
             self._idle_ms[connection] = idle_ms
-            if stalled and idle_ms >= STALL_MS and self._budget.is_privileged(connection.buffer):
-                connection.close("half a frame held up other clients")
+            if stalled and self._holds_up_others(connection, idle_ms):
+                closing[connection] = "half a frame held up other clients"
             elif self._frame_time(connection) >= LONGEST_FRAME_MS:
-                connection.close("a frame that came too slowly held up other clients")
+                closing[connection] = "a frame that came too slowly held up other clients"
             elif idle_ms >= self.config.connections_max_idle_ms >= 0 and not connection.is_waited_for:
-                connection.close()
+                closing[connection] = None
+        for connection, reason in closing.items():
+            connection.close(reason)
+
+    def _holds_up_others(self, connection: Connection, idle_ms: int) -> bool:
+        """For a connection whose incomplete request has received no byte for `idle_ms`."""
+        if idle_ms >= STALL_MS and self._budget.is_privileged(connection.buffer):
+            return True
+        return (
+            idle_ms >= AWAITED_STALL_MS and self._budget.is_awaited(connection.buffer) and not connection.is_waited_for
+        )
 
     def _frame_time(self, connection: Connection) -> int:
         """How long other connections have waited for memory that this connection's incomplete request holds, in ms."""
@@ -352,6 +368,7 @@ class Listeners:
             max_frame=self.config.socket_request_max_bytes,
             durations=self.durations,
             tls=tls,
+            on_unsent=self.unsent_responses.on_change,
         )
         self.connections[connection] = None
         return connection

@@ -4,7 +4,7 @@
 import logging
 from contextlib import suppress
 
-from kstore._native.network.connection import Request
+from kstore._native.network.connection import OUT_OF_MEMORY, Request
 from kstore.errors import InvalidRequestError, UnknownServerError
 from kstore.protocol.api_keys import Api, api_name
 from kstore.protocol.headers import encode_response_header
@@ -28,6 +28,8 @@ def kept_body(request: Request) -> bytes | None:
 
 def failure_response(request: Request, error: Exception, body: bytes | None) -> bytes | None:
     """Logs the exception, and returns the frame with the error if there is one."""
+    if isinstance(error, MemoryError):
+        return None  # Closing the connection frees memory, and its log line has a limited rate.
     # Import late, because a broker needs this only after a fault of its own.
     from kstore.protocol.error_responses.building import error_response
 
@@ -43,10 +45,15 @@ def failure_response(request: Request, error: Exception, body: bytes | None) -> 
     return None
 
 
+def reason_to_close(error: Exception) -> str:
+    """For a failed request that has no `failure_response`."""
+    return OUT_OF_MEMORY if isinstance(error, MemoryError) else f"internal error: {error}"
+
+
 def fail_request(request: Request, error: Exception, body: bytes | None = None) -> None:
     """Ends a request that has waited. `body` is from `kept_body`."""
     frame = failure_response(request, error, body)
     if frame is None:
-        request.connection.close(f"internal error: {error}")
+        request.connection.close(reason_to_close(error))
     else:
         request.complete(frame)

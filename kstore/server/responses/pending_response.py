@@ -5,7 +5,7 @@ from typing import Any
 
 from kstore._native.network.connection import PENDING, Request
 from kstore.protocol.schema import Message
-from kstore.server.responses.failure import failure_response, kept_body
+from kstore.server.responses.failure import failure_response, kept_body, reason_to_close
 from kstore.server.responses.respond import respond
 
 
@@ -31,7 +31,7 @@ class PendingResponse:
         except Exception as error:
             frame = failure_response(self._request, error, self._body if self._is_awaited else kept_body(self._request))
             if frame is None:
-                self._request.connection.close(f"internal error: {error}")
+                self._request.connection.close(reason_to_close(error))
                 return
         if self._is_awaited:
             self._request.complete(frame)

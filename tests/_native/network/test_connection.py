@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from kstore._native.network.connection import PENDING, Connection
+from kstore._native.network.connection import OUT_OF_MEMORY, PENDING, Connection
 from kstore._native.network.memory_budget import MemoryBudget
 from kstore._native.network.turn_scheduler import TurnScheduler
 from kstore.protocol import api_keys  # noqa: F401 - tells the header decoder which requests are flexible
@@ -543,6 +543,57 @@ def test_small_requests_are_served_whatever_others_leave_unfinished():
     finally:
         for client in [*holders, small]:
             client.close()
+
+
+def test_new_request_does_not_wait_behind_a_crowd_of_unfinished_ones():
+    budget = MemoryBudget(1 << 20)
+    crowd = [hold_half_a_frame(budget, 60_000) for _ in range(80)]
+    newcomer = Client(budget=budget)
+    try:
+        for _ in range(3):  # the sweeps that close silent clients
+            for client in [each for each in crowd if budget.is_awaited(each.connection.buffer)]:
+                if not client.connection.is_waited_for:
+                    client.connection.close()
+            for client in crowd:
+                client.turn(3)
+        assert budget.is_contended
+        body = b"y" * 60_000
+        received = newcomer.send(frame(1, body))
+        newcomer.turn(10)
+        assert received + newcomer.receive() == answer(1, body)
+    finally:
+        for client in [*crowd, newcomer]:
+            client.close()
+
+
+def test_known_client_does_not_wait_for_the_crowd_around_it():
+    budget = MemoryBudget(4 << 20)
+    known, body = Client(budget=budget), b"y" * 60_000
+    assert known.send(frame(1)) + known.receive() == answer(1, b"")
+    crowd = [hold_half_a_frame(budget, 120_000) for _ in range(60)]
+    try:
+        known.send(frame(2, body))
+        known.turn(10)
+        crowd += [hold_half_a_frame(budget, 120_000) for _ in range(10)]
+        for client in [each for each in crowd if not each.connection.is_waited_for]:
+            client.connection.close()
+        for client in [*crowd[:60], known]:
+            client.turn(10)
+        assert known.receive() == answer(2, body)
+    finally:
+        for client in [*crowd, known]:
+            client.close()
+
+
+def test_lack_of_memory_in_a_handler_closes_the_connection():
+    def dispatch(request):
+        raise MemoryError
+
+    client = Client(dispatch=dispatch)
+    client.send(frame(1))
+    client.turn(2)
+    assert client.closed == [OUT_OF_MEMORY]
+    client.close()
 
 
 def test_half_of_the_budget_is_kept_for_frames_that_are_not_large():

@@ -134,6 +134,15 @@ def test_failed_callback_does_not_keep_others_from_theirs(polled):
     assert polled.events[-1] == "end"
 
 
+def test_connection_whose_callback_fails_is_closed(polled):
+    def dispatch(request):
+        raise RuntimeError("broken")
+
+    connect(polled, dispatch).send(frame(1))
+    polled.run_once()
+    assert ("broken" in polled.events, polled.connections[0].closed) == (True, True)
+
+
 def test_requests_that_arrive_together_are_handled_before_a_response_is_sent(polled):
     clients = []
 

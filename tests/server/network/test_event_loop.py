@@ -7,6 +7,7 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from contextvars import ContextVar
 
 import pytest
@@ -214,3 +215,15 @@ def test_no_signal_is_lost_while_wake_ups_fill_the_socket_of_the_loop():
     ended = subprocess.run([sys.executable, "-c", SIGNALS_BEHIND_WAKE_UPS], capture_output=True, text=True, timeout=60)
     assert ended.stdout.split() == ["SIGTERM", "SIGINT", "SIGHUP", "SIGUSR1", "SIG_DFL", "SIG_IGN", "-1"]
     assert ended.stderr == ""
+
+
+def test_repeated_failures_of_callbacks_are_logged_once(caplog):
+    def fail():
+        raise MemoryError
+
+    with closing(BrokerLoop()) as loop:
+        for _ in range(100):
+            loop.call_soon(fail)
+        loop.call_soon(loop.stop)
+        loop.run_forever()
+    assert [record.exc_info[0] for record in caplog.records] == [MemoryError]

@@ -163,6 +163,20 @@ def test_frames_that_drip_do_not_hold_up_others_for_ever(start_broker):
         assert client.receive().responses[0].partition_responses[0].base_offset == 0
 
 
+def test_silent_clients_lose_the_memory_that_others_wait_for(start_broker):
+    broker = start_broker(overrides={"socket.request.max.bytes": str(MIB), "queued.max.request.bytes": str(MIB)})
+    client = broker.connect()
+    client.create_topic("t")
+    for number in range(1, 4):  # Two fill the pool, and the third is privileged.
+        broker.connect().socket.sendall(struct.pack(">i", 250_000) + bytes(200_000))
+        broker.wait_for(lambda app, number=number: app.listeners.request_memory > number * 240_000)
+    client.send(produce_request({("t", 0): batch(bytes(50_000))}, acks=1), 9)
+    broker.wait_for(lambda app: app.listeners._budget.is_contended or len(app.listeners.connections) < 4)
+    sweep(broker, 2)
+    assert broker.call(lambda app: len(app.listeners.connections)) < 4
+    assert client.receive().responses[0].partition_responses[0].base_offset == 0
+
+
 def test_connections_are_shut_down_without_a_turn_of_the_loop(start_broker):
     broker = start_broker()
     client = broker.connect()
