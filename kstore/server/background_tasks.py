@@ -147,6 +147,7 @@ class Tasks:
 
     async def sweep_connections(self) -> None:
         self._listeners.sweep()
+        self._context.fetch_sessions.sweep(self._context.clock.monotonic_ms())
 
     async def tend_logs(self) -> None:
         """Runs the flushes, checkpoints, retention and deletions that are due, and takes the partitions of failed

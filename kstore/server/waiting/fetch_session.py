@@ -5,14 +5,16 @@ import os
 from kstore._native.codec.produce_fetch import NO_SESSION
 from kstore._native.requests.fetch_session import MAX_INT32, FetchSession, FetchSessionCacheCore
 
-# A session younger than this is not evicted for a larger one. A session unused for longer is evicted for any other
-# (FetchSession.scala).
+# A session younger than this is not evicted for a larger one. A session unused for longer is closed, whereas Kafka
+# keeps it until it needs the slot (FetchSession.scala).
 EVICTION_MS = 120_000
 # Pause between searches for room in a full session cache. One takes about 0.1 ms, and consumers without a session ask
 # for one with every fetch.
 SEARCH_PAUSE_MS = 1_000
 # A follower fetches at least every replica.fetch.wait.max.ms. Its sessions that were unused for this long are closed.
 FOLLOWER_SESSION_TIMEOUT_MS = 30_000
+# The partitions in all sessions of consumers. Each takes about 320 bytes. A consumer without a session still fetches.
+MAX_CONSUMER_PARTITIONS = 150_000
 
 
 class FetchSessionCache(FetchSessionCacheCore):
@@ -22,6 +24,9 @@ class FetchSessionCache(FetchSessionCacheCore):
         # While the cache is full, a consumer that found no room for so many partitions finds none before this time.
         self._full_for = 0
         self._full_until_ms = 0
+        # The room for partitions at the last sweep, less the sessions that were added since. Consumers without a
+        # session ask with every fetch, so it is not counted again for each.
+        self._partitions_left = MAX_CONSUMER_PARTITIONS
 
     def add(self, session: FetchSession, monotonic_ms: int) -> None:
         """Gives the session of a full fetch an id, if there is room for it."""
@@ -34,6 +39,8 @@ class FetchSessionCache(FetchSessionCacheCore):
             session_id = int.from_bytes(os.urandom(4), "big") & MAX_INT32
         session.begin(session_id, monotonic_ms)
         self.sessions[session_id] = session
+        if not session.is_follower:
+            self._partitions_left -= session.size
 
     def _close_older_than(self, new: FetchSession, monotonic_ms: int) -> None:
         """Closes a follower's unused sessions and its sessions of earlier registrations, because only a session of a
@@ -45,27 +52,44 @@ class FetchSessionCache(FetchSessionCacheCore):
                 if is_earlier or monotonic_ms - session.used_ms > FOLLOWER_SESSION_TIMEOUT_MS:
                     self.close(session.id)
 
+    def sweep(self, monotonic_ms: int) -> None:
+        """Closes the stale sessions, because some clients never close theirs. If sessions have grown beyond the limit
+        of partitions, it closes the largest ones."""
+        self._close_stale(monotonic_ms)
+        consumers = sorted(self._consumers(), key=lambda session: session.size)
+        self._partitions_left = MAX_CONSUMER_PARTITIONS - sum(session.size for session in consumers)
+        while self._partitions_left < 0:
+            largest = consumers.pop()
+            self._partitions_left += largest.size
+            self.close(largest.id)
+
+    def _close_stale(self, monotonic_ms: int) -> None:
+        while self.sessions and monotonic_ms - (oldest := next(iter(self.sessions.values()))).used_ms > EVICTION_MS:
+            self.close(oldest.id)
+
+    def _consumers(self) -> list[FetchSession]:
+        return [session for session in self.sessions.values() if not session.is_follower]
+
     def _make_room(self, size: int, is_follower: bool, monotonic_ms: int) -> bool:
-        """Evicts the longest unused session if it is stale, else a smaller one that is no longer young. A follower's
-        session replaces a consumer's of any age and size, and is never evicted for one."""
-        if len(self.sessions) < self.max_sessions:
-            return True
-        if not self.sessions:
+        """Closes the stale sessions. If no slot is free then, it evicts a smaller session that is no longer young. A
+        follower's session replaces a consumer's of any age and size, and is never evicted for one."""
+        self._close_stale(monotonic_ms)
+        is_full = len(self.sessions) >= self.max_sessions
+        if not is_follower and is_full and size <= self._full_for and monotonic_ms < self._full_until_ms:
             return False
-        victim = next(iter(self.sessions.values()))
-        if monotonic_ms - victim.used_ms <= EVICTION_MS:
-            if not is_follower and size <= self._full_for and monotonic_ms < self._full_until_ms:
-                return False
-            smaller = self._find_victim(size, is_follower, monotonic_ms)
-            if smaller is None:
-                self._full_for, self._full_until_ms = size, monotonic_ms + SEARCH_PAUSE_MS
-                return False
-            victim = smaller
+        if not is_follower and size > self._partitions_left:
+            return False
+        if not is_full:
+            return True
+        victim = self._find_victim(size, is_follower, monotonic_ms)
+        if victim is None:
+            self._full_for, self._full_until_ms = size, monotonic_ms + SEARCH_PAUSE_MS
+            return False
         self.close(victim.id)
         return True
 
     def _find_victim(self, size: int, is_follower: bool, monotonic_ms: int) -> FetchSession | None:
-        consumers = [session for session in self.sessions.values() if not session.is_follower]
+        consumers = self._consumers()
         if is_follower and consumers:
             return min(consumers, key=lambda session: session.size)
         candidates = self.sessions.values() if is_follower else consumers

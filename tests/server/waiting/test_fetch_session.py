@@ -8,6 +8,7 @@ from kstore.errors import (
     InvalidFetchSessionEpochError,
 )
 from kstore.protocol.messages.fetch import FetchRequest
+from kstore.server.waiting import fetch_session
 from kstore.server.waiting.fetch_session import EVICTION_MS, FOLLOWER_SESSION_TIMEOUT_MS, FetchSessionCache
 
 ID = b"t" * 16
@@ -228,3 +229,31 @@ def test_full_fetch_of_another_kind_gets_its_own_session(other):
     cache = FetchSessionCache(0)
     previous = open_fetch(cache, epoch=FINAL_EPOCH, topics=[asked(0)])
     assert open_fetch(cache, epoch=FINAL_EPOCH, previous=previous, **other) is not previous
+
+
+def test_sweep_closes_stale_sessions():
+    cache = FetchSessionCache(10)
+    found(cache, asked(0))
+    younger = found(cache, asked(0), monotonic_ms=1)
+    cache.sweep(EVICTION_MS + 1)
+    assert list(cache.sessions) == [younger]
+
+
+def test_consumers_get_no_session_beyond_the_limit_of_partitions(monkeypatch):
+    monkeypatch.setattr(fetch_session, "MAX_CONSUMER_PARTITIONS", 5)
+    cache = FetchSessionCache(10)
+    first = found(cache, asked(0, 1, 2))
+    assert found(cache, asked(0, 1, 2)) == NO_SESSION
+    assert found(cache, asked(0, 1, 2), replica=(2, 50)) != NO_SESSION
+    cache.close(first)
+    cache.sweep(0)
+    assert found(cache, asked(0, 1, 2)) != NO_SESSION
+
+
+def test_session_that_grows_beyond_the_limit_of_partitions_is_closed(monkeypatch):
+    monkeypatch.setattr(fetch_session, "MAX_CONSUMER_PARTITIONS", 5)
+    cache = FetchSessionCache(10)
+    small, growing = found(cache, asked(0)), found(cache, asked(0))
+    open_fetch(cache, session_id=growing, epoch=1, topics=[asked(1, 2, 3, 4)])
+    cache.sweep(0)
+    assert list(cache.sessions) == [small]
