@@ -199,6 +199,34 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: a share group has given up records without a dead letter"
 
+      - alert: ManyGroups
+        expr: kafka_coordinator_group_groupmetadatamanager_numgroups > 20000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value }} groups take memory; remove idle ones with kstore groups delete"
+
+      - alert: ManyCommittedOffsets
+        expr: kafka_coordinator_group_groupmetadatamanager_numoffsets > 300000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value }} committed offsets take memory; remove idle groups with kstore groups delete"
+
+      - alert: ManyProducers
+        expr: kafka_server_replicamanager_produceridcount > 200000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the partitions remember {{ $value }} producers; reuse producers, or lower producer.id.expiration.ms"
+
+      - alert: SamplesOmitted
+        expr: kstore_omitted_samples > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the page of metrics is too large, so the lag of some groups may be missing"
+
       - alert: MachineDown
         expr: up{job="node"} == 0
         for: 30s

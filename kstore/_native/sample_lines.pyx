@@ -16,24 +16,36 @@ cdef enum:
     # Below this a double has all digits of an integer, and Python writes it without an exponent.
     EXACT_BITS = 53
     MAX_DIGITS = 16
+    # The text is kept in parts of about this size, so that it is never copied as a whole.
+    PART_BYTES = 64 * 1024
 
 
 @cython.final
 cdef class SampleLines:
-    """`format_number` gives the text of a value that is no integer from 0 to 2**53."""
+    """`format_number` gives the text of a value that is no integer from 0 to 2**53.
+
+    `count` is the number of all samples. Those that came after `max_bytes` of text are also counted in `omitted`.
+    """
 
     cdef bytes name
     cdef object format_number
+    cdef list full_parts
     cdef bytearray text
-    cdef readonly Py_ssize_t count
+    cdef Py_ssize_t bytes_left
+    cdef readonly Py_ssize_t count, omitted
 
-    def __cinit__(self, str name not None, format_number):
+    def __cinit__(self, str name not None, format_number, Py_ssize_t max_bytes):
         self.name, self.format_number, self.text = name.encode(), format_number, bytearray()
+        self.full_parts, self.bytes_left = [], max_bytes
 
     def add(self, str labels not None, value):
         cdef Py_ssize_t size
         cdef const char* label_text = PyUnicode_AsUTF8AndSize(labels, &size)
         cdef bytes number = None
+        self.count += 1
+        if self.bytes_left <= 0:
+            self.omitted += 1
+            return
         if type(value) is not int or not 0 <= value < (<int64_t>1 << EXACT_BITS):
             number = self.format_number(value).encode()
         self.write(self.name, len(self.name))
@@ -44,10 +56,12 @@ cdef class SampleLines:
         else:
             self.write(number, len(number))
         self.write("\n", 1)
-        self.count += 1
+        if len(self.text) >= PART_BYTES:
+            self.full_parts.append(bytes(self.text))
+            self.text = bytearray()
 
-    def to_bytes(self):
-        return bytes(self.text)
+    def parts(self):
+        return [*self.full_parts, bytes(self.text)]
 
     cdef int write_integer(self, int64_t value) except -1:
         """`12.0` or `1.2e+06`."""
@@ -76,4 +90,5 @@ cdef class SampleLines:
         cdef Py_ssize_t end = len(self.text)
         PyByteArray_Resize(self.text, end + size)
         memcpy(PyByteArray_AS_STRING(self.text) + end, data, size)
+        self.bytes_left -= size
         return 0

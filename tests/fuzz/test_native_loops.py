@@ -135,10 +135,10 @@ def fetches(_path):
 
 def sample_lines(_path):
     def parse(data):
-        lines, labels = SampleLines("g", floatToGoString), data[8:].decode(errors="replace")
+        lines, labels = SampleLines("g", floatToGoString, 1 << 20), data[8:].decode(errors="replace")
         value = int.from_bytes(data[:8], signed=True) >> len(data) % 64
         lines.add(labels, value)
-        assert lines.to_bytes() == f"g{labels} {floatToGoString(value)}\n".encode()
+        assert b"".join(lines.parts()) == f"g{labels} {floatToGoString(value)}\n".encode()
 
     return Target([(10**power).to_bytes(8) + b'{a="b"}' * power for power in range(19)], parse, ())
 

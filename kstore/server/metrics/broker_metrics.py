@@ -21,7 +21,7 @@ from kstore.server.filling_disks import filling_disks
 from kstore.server.metrics.damage_metrics import damage_metrics
 from kstore.server.metrics.group_metrics import group_metrics
 from kstore.server.metrics.journal_metrics import journal_metrics
-from kstore.server.metrics.page import Metrics, Series, labels_of, partition_labels
+from kstore.server.metrics.page import MAX_SERIES_BYTES, Metrics, Series, labels_of, partition_labels
 from kstore.server.metrics.quota_metrics import quota_metrics
 from kstore.server.metrics.replication_metrics import gauge, replication_metrics
 from kstore.server.metrics.share_metrics import share_metrics
@@ -47,6 +47,16 @@ TRAFFIC: tuple[tuple[str, str, Callable[[TopicTraffic], int]], ...] = (
 
 
 def collect(context: Context, listeners: Listeners) -> Metrics:
+    omitted = 0
+    for metric in _families(context, listeners):
+        if isinstance(metric, Series):
+            omitted += metric.lines.omitted
+        yield metric
+    text = f"Samples that this page lacks, because their metric has more than {MAX_SERIES_BYTES >> 20} MiB of text"
+    yield gauge("kstore_omitted_samples", text, omitted)
+
+
+def _families(context: Context, listeners: Listeners) -> Metrics:
     yield from traffic(context)
     yield from requests(listeners)
     yield from connections(listeners)
@@ -130,6 +140,11 @@ def connections(listeners: Listeners) -> Iterator[Metric]:
         "kafka_network_requestchannel_requestmemory_bytes",
         "Memory of unfinished requests, bounded by queued.max.request.bytes",
         listeners.request_memory,
+    )
+    yield gauge(
+        "kstore_unsent_response_bytes",
+        "Memory of responses that clients have not read yet",
+        listeners.unsent_responses.size,
     )
 
 

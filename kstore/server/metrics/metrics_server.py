@@ -9,14 +9,14 @@ would slow each system call of the loop.
 import asyncio
 import concurrent.futures
 import contextlib
-import gzip
 import logging
 import socket
 import socketserver
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterable
+import zlib
+from collections.abc import Callable, Iterable, Iterator
 from typing import TypeVar
 from urllib.parse import parse_qs
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
@@ -27,7 +27,7 @@ from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.exposition import choose_encoder, gzip_accepted, make_wsgi_app
 
 from kstore.log.dirs.parallel import run_all
-from kstore.server.metrics.page import Encoder, write_page
+from kstore.server.metrics.page import Encoder, size_of_series, write_page
 from kstore.server.network.binding import listening_sockets
 from kstore.server.time_slices import in_slices
 from kstore.steps import Steps, finish
@@ -44,6 +44,10 @@ MAX_CLIENTS = 16
 FRESH_S = 1.0
 # The higher levels take longer than gathering the page.
 GZIP_LEVEL = 1
+GZIP_WINDOW_BITS = 31  # with a gzip header
+# A page above this size is not cached, and only one client at a time gets one.
+LARGE_PAGE_BYTES = 4 * 1024 * 1024
+SENT_BYTES = 32 * 1024
 
 Gather = Callable[[], Iterable[Metric | None]]
 Value = TypeVar("Value")
@@ -108,6 +112,21 @@ def readiness(*, is_ready: bool) -> Metric:
     return GaugeMetricFamily("kstore_ready", "1 while the broker accepts requests", value=is_ready)
 
 
+def _compressed(parts: list[bytes]) -> list[bytes]:
+    compressor = zlib.compressobj(GZIP_LEVEL, wbits=GZIP_WINDOW_BITS)
+    return [*filter(None, map(compressor.compress, parts)), compressor.flush()]
+
+
+def _joined(parts: list[bytes]) -> Iterator[bytes]:
+    """Joins small parts, because each one costs a system call. It empties the list, to free what is sent."""
+    parts.reverse()
+    while parts:
+        chunk = parts.pop()
+        while parts and len(chunk) < SENT_BYTES:
+            chunk += parts.pop()
+        yield chunk
+
+
 def _gather_in_steps(gather: Gather) -> Steps[list[Metric]]:
     metrics = []
     for metric in gather():
@@ -167,28 +186,39 @@ class MetricsServer:
         for server in self._servers:
             server.server_close()
 
-    def _metrics(self, environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
+    def _metrics(self, environ: WSGIEnvironment, start_response: StartResponse) -> Iterator[bytes]:
+        """Yields the page in parts, so that it is in memory only once."""
         if environ["REQUEST_METHOD"] != "GET":
-            return self._other_methods(environ, start_response)
+            yield from self._other_methods(environ, start_response)
+            return
         encode, content_type = choose_encoder(environ.get("HTTP_ACCEPT", ""))
-        page = b"".join(self._page(encode, parse_qs(environ.get("QUERY_STRING", "")).get("name[]")))
-        headers = [("Content-Type", content_type)]
-        if gzip_accepted(environ.get("HTTP_ACCEPT_ENCODING", "")):
-            page = gzip.compress(page, GZIP_LEVEL)
-            headers.append(("Content-Encoding", "gzip"))
-        start_response("200 OK", headers)
-        return [page]
+        with self._page(encode, parse_qs(environ.get("QUERY_STRING", "")).get("name[]")) as parts:
+            headers = [("Content-Type", content_type)]
+            if gzip_accepted(environ.get("HTTP_ACCEPT_ENCODING", "")):
+                parts[:] = _compressed(parts)
+                headers.append(("Content-Encoding", "gzip"))
+            start_response("200 OK", [*headers, ("Content-Length", str(sum(map(len, parts))))])
+            yield from _joined(parts)
 
-    def _page(self, encode: Encoder, names: list[str] | None) -> list[bytes]:
+    @contextlib.contextmanager
+    def _page(self, encode: Encoder, names: list[str] | None) -> Iterator[list[bytes]]:
+        """The parts of the page. While a large one is being sent, other scrapes wait."""
         gather, process = self._gather, list(self._process.collect())
         few = [] if gather is None else self.without_loop()
         if gather is None or few:
-            return finish(write_page([readiness(is_ready=False), *few, *process], encode, names))
+            yield finish(write_page([readiness(is_ready=False), *few, *process], encode, names))
+            return
         with self._gathering:
             if time.monotonic() - self._gathered_at > FRESH_S:
+                self._gathered = []  # The old samples are freed before there are new ones.
                 self._gathered = [readiness(is_ready=not self.is_out()), *self._on_loop(_gather_in_steps(gather))]
                 self._gathered_at = time.monotonic()
-            return self._on_loop(write_page([*self._gathered, *process], encode, names))
+            parts = self._on_loop(write_page([*self._gathered, *process], encode, names))
+            if size_of_series(self._gathered) > LARGE_PAGE_BYTES:
+                self._gathered, self._gathered_at = [], float("-inf")
+                yield parts
+                return
+        yield parts
 
     def _on_loop(self, steps: Steps[Value]) -> Value:
         """Runs the steps on the event loop and returns their result. Raises TimeoutError if the loop is too busy."""
@@ -200,16 +230,18 @@ class MetricsServer:
             future.cancel()
             raise
 
-    def _answer(self, environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
+    def _answer(self, environ: WSGIEnvironment, start_response: StartResponse) -> Iterator[bytes]:
         path = environ.get("PATH_INFO", "/")
         try:
             if path == "/metrics":
-                return self._metrics(environ, start_response)
+                yield from self._metrics(environ, start_response)
+                return
             status, text = self._state(path)
         except (TimeoutError, concurrent.futures.CancelledError):
             status, text = "503 Service Unavailable", f"the broker's loop was busy for {PATIENCE_S} s"
-        start_response(status, [("Content-Type", "text/plain; charset=utf-8")])
-        return [text.encode() + b"\n"]
+        body = text.encode() + b"\n"
+        start_response(status, [("Content-Type", "text/plain; charset=utf-8"), ("Content-Length", str(len(body)))])
+        yield body
 
     def _state(self, path: str) -> tuple[str, str]:
         is_ready = self._gather is not None

@@ -20,6 +20,8 @@ Metrics = Iterator[Metric | None]
 Encoder = Callable[[Collector], bytes]
 
 END_OF_OPEN_METRICS = b"# EOF\n"
+# A family omits its samples beyond this size. It is enough for the offsets of 3,500 groups with 100 partitions each.
+MAX_SERIES_BYTES = 32 * 1024 * 1024
 
 
 class Series(Metric):
@@ -28,8 +30,12 @@ class Series(Metric):
     def __init__(self, name: str, text: str, kind: Literal["gauge", "counter"] = "gauge") -> None:
         super().__init__(name, text, kind)
         self.sample_name = f"{name}_total" if kind == "counter" else name
-        self.lines = SampleLines(self.sample_name, floatToGoString)
+        self.lines = SampleLines(self.sample_name, floatToGoString, MAX_SERIES_BYTES)
         self.add = self.lines.add
+
+
+def size_of_series(metrics: Iterable[Metric]) -> int:
+    return sum(len(part) for metric in metrics if isinstance(metric, Series) for part in metric.lines.parts())
 
 
 def escaped(value: str) -> str:
@@ -65,6 +71,6 @@ def write_page(metrics: Iterable[Metric], encode: Encoder, names: Container[str]
             continue
         parts.append(text.removesuffix(end))
         if isinstance(metric, Series):
-            parts.append(metric.lines.to_bytes())
+            parts += metric.lines.parts()
         yield
     return [*parts, end]

@@ -16,14 +16,20 @@ STATES = ("Empty", *OPEN_STATES, "CompleteCommit", "CompleteAbort")
 
 def partition_transactions(context: Context) -> Metrics:
     lags = Series("kafka_cluster_partition_laststableoffsetlag", "Offsets that open transactions hold back")
-    late = 0
+    late = producers = 0
     for partition in context.replicas.visit():
         log, state = partition.log, partition.log.producer_state
         lags.add(partition_labels(*partition.topic_partition), log.high_watermark - log.last_stable_offset)
+        producers += len(state.producers)
         if state.ongoing:
             late += bool(list(hanging_transactions(context, log)))
         yield None
     yield lags
+    yield GaugeMetricFamily(
+        "kafka_server_replicamanager_produceridcount",
+        "Producers that the partitions remember; a producer counts once for each partition",
+        value=producers,
+    )
     yield GaugeMetricFamily(
         "kafka_server_replicamanager_partitionswithlatetransactionscount",
         "Partitions with a hanging transaction",

@@ -8,6 +8,7 @@ import struct
 import threading
 import urllib.error
 import urllib.request
+import weakref
 from collections.abc import Iterator
 from contextlib import closing
 from http.client import HTTPConnection
@@ -19,6 +20,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from kstore.server.metrics import metrics_server
 from kstore.server.metrics.metrics_server import MetricsServer
+from kstore.server.metrics.page import Series, labels_of
 from tests.fix_kstore import StartKstore
 from tests.judge.java import free_port, wait_until
 
@@ -214,3 +216,22 @@ def test_prometheus_gets_compressed_open_metrics_that_the_loop_has_written(serve
     assert "\nprocess_open_fds " in page
     assert page.index("# EOF\n") == len(page) - len("# EOF\n")
     assert [thread.ident for thread in threads] == [loop._thread_id]
+
+
+def test_large_page_is_not_kept_after_its_scrape(server, loop, monkeypatch) -> None:
+    monkeypatch.setattr(metrics_server, "LARGE_PAGE_BYTES", 100_000)
+    gathered = []
+
+    def gather():
+        series = Series("g", "Test")
+        for number in range(10_000):
+            series.add(labels_of(n=number), 1)
+        gathered.append(weakref.ref(series))
+        yield series
+
+    server.ready(loop, gather)
+    for _ in range(2):
+        status, page = get(server.port, "/metrics")
+        assert (status, page.count("\ng{")) == (200, 10_000)
+    assert len(gathered) == 2
+    wait_until(lambda: not any(each() for each in gathered), timeout=30, what="the samples are freed")

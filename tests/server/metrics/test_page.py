@@ -45,7 +45,7 @@ def test_page_equals_that_of_prometheus_client(accept):
 def test_integers_are_written_as_by_prometheus_client(value):
     series = Series("g", "A")
     series.add("{}", value)
-    assert series.lines.to_bytes() == f"g{{}} {floatToGoString(value)}\n".encode()
+    assert b"".join(series.lines.parts()) == f"g{{}} {floatToGoString(value)}\n".encode()
 
 
 def test_labels_of_a_partition_are_in_order():
@@ -55,3 +55,13 @@ def test_labels_of_a_partition_are_in_order():
 def test_names_choose_families():
     metrics = [Series("c", "B", "counter"), GaugeMetricFamily("g", "A", value=1), GaugeMetricFamily("h", "A", value=1)]
     assert page(metrics, names=["c_total", "h"]) == page([metrics[0], metrics[2]])
+
+
+def test_series_omits_the_samples_beyond_its_size(monkeypatch):
+    monkeypatch.setattr("kstore.server.metrics.page.MAX_SERIES_BYTES", 100_000)
+    series = Series("g", "Test")
+    for number in range(10_000, 20_000):
+        series.add(labels_of(n=number), 1)
+    lines = b"".join(series.lines.parts()).splitlines()
+    assert lines == [b'g{n="%d"} 1.0' % number for number in range(10_000, 15_883)]
+    assert (series.lines.count, series.lines.omitted) == (10_000, 10_000 - len(lines))

@@ -474,9 +474,9 @@ def test_metrics_show_held_back_offsets_late_transactions_and_failed_verificatio
     def values(app):
         return [sum(sample.value for sample in each.samples) for each in families(partition_transactions(app.context))]
 
-    assert broker.call(values) == [2, 0, 1, 0]
+    assert broker.call(values) == [2, 1, 0, 1, 0]
     clock.step_wall(3_600_000)
-    assert broker.call(values) == [2, 1, 1, 0]
+    assert broker.call(values) == [2, 1, 1, 1, 0]
 
 
 def test_late_offset_commit_does_not_follow_a_marker_that_waits_for_the_disk(start_broker, monkeypatch):
