@@ -10,6 +10,7 @@ unless a test holds them or lets them fail.
 from collections.abc import Sequence
 from typing import Any
 
+from kstore.coordinator.group.cleanup import DeletedTopics
 from kstore.coordinator.group.config import GroupConfig, Timing
 from kstore.coordinator.group.decision_context import Metadata
 from kstore.coordinator.group.records import OffsetAndMetadata, offset_records
@@ -280,7 +281,11 @@ class Coordinator:
         return ticket
 
     def on_topics_deleted(self, *topics: str) -> None:
-        self.apply(self.shard.on_topics_deleted(topics, self.now_ms))
+        deleted = DeletedTopics(
+            topics, self.now_ms + self.shard.wall_offset_ms, list(reversed(self.shard.state.groups))
+        )
+        while deleted.unvisited_groups:
+            self.apply(self.shard.delete_topic_offsets(None, deleted, self.now_ms))
 
     def state(self, group_id: str = "g") -> str:
         return self.shard.describe_group(group_id).state

@@ -6,13 +6,14 @@
 - The tombstones of a large group are written in several batches. The last one has the tombstone of the group.
 - A coordinator may miss the deletion of a topic. Such offsets get their tombstones when a new topic has the name: at
   the next load or expiry check.
-- An expiry check runs in steps, and each visits a bounded number of groups and offsets.
+- An expiry check and the deletion of a topic run in steps, and each visits a bounded number of groups and offsets.
 
 (GroupMetadataManager.cleanupGroupMetadata; GroupCoordinator.handleDeleteGroups, handleDeleteOffsets; KIP-229, KIP-496.)
 """
 
 from collections.abc import Collection, Iterator, Sequence
 from itertools import chain
+from typing import NamedTuple
 
 from kstore.coordinator.group.classic.group import ClassicGroup
 from kstore.coordinator.group.decision_context import EXPIRY, DecisionContext, GroupWrite, commit_append_error
@@ -32,12 +33,15 @@ from kstore.errors import (
     NonEmptyGroupError,
 )
 from kstore.isolation import isolated
+from kstore.model import ZERO_UUID
 
 # Maximum size of a batch of tombstones, well below the default max.message.bytes of 1 MB.
 BATCH_BYTES = 256 * 1024
 RECORD_OVERHEAD = 32
 # Offsets that one step of an expiry check visits, in about a millisecond.
 OFFSETS_PER_EXPIRY_STEP = 2000
+# Groups that one step of a topic's deletion visits, plus the tombstones that it writes. That takes about as long.
+OFFSETS_PER_DELETION_STEP = 400
 
 
 class Deletion:
@@ -277,23 +281,50 @@ def delete_offsets(group: Group, partitions: Sequence[PartitionKey], context: De
     deletion.maybe_respond(context)
 
 
-def on_topics_deleted(topics: Collection[str], context: DecisionContext) -> None:
+class DeletedTopics(NamedTuple):
+    """The work that is left after a deletion of topics."""
+
+    names: Collection[str]
+    wall_ms: int
+    unvisited_groups: list[str]
+
+
+def delete_topic_offsets(deleted: DeletedTopics, context: DecisionContext, ticket: Ticket | None) -> None:
     """Deletes offsets of deleted topics, because a new topic with the same name must not get them.
 
-    That topic may exist already, and have offsets of its own.
+    That topic may exist already, and have offsets of its own. One call visits some of the groups, and responds when
+    their tombstones are written.
     """
-    existing = context.state.metadata.topics()
-    for group in list(context.state.groups.values()):
-        partitions = group.offsets.partitions_of(topics)
-        if partitions and not group.is_dead and (unused := _without_new_offsets(group, partitions, existing)):
-            write_tombstones(group, unused, context, deletion=Deletion(None, []))
+    existing, deletion = context.state.metadata.topics(), Deletion(ticket, [])
+    budget = OFFSETS_PER_DELETION_STEP
+    while deleted.unvisited_groups and budget > 0:
+        group = context.state.groups.get(deleted.unvisited_groups.pop())
+        budget -= 1
+        if group is not None and not group.is_dead and (partitions := group.offsets.partitions_of(deleted.names)):
+            budget -= len(partitions)
+            unused = _without_new_offsets(group, partitions, existing, deleted.wall_ms)
+            write_tombstones(group, unused, context, deletion=deletion)
+    deletion.maybe_respond(context)
 
 
-def _without_new_offsets(group: Group, partitions: list[PartitionKey], existing: Topics) -> list[PartitionKey]:
-    """The partitions that have no offset of an existing topic: committed, in flight or in a transaction."""
+def _without_new_offsets(
+    group: Group, partitions: list[PartitionKey], existing: Topics, deleted_ms: int
+) -> list[PartitionKey]:
+    """The partitions that have no offset of an existing topic: committed, in flight or in a transaction.
+
+    An offset without a topic id belongs to the new topic if it was committed after the deletion.
+    """
     committed = ((*key, offset) for key in partitions if (offset := group.offsets.get(*key)) is not None)
-    entries = chain(committed, group.offsets.uncommitted())
-    in_use = {(topic, partition) for topic, partition, offset in entries if existing.has(topic, offset.topic_id)}
+    in_use = {
+        (topic, partition)
+        for topic, partition, offset in chain(committed, group.offsets.uncommitted())
+        if topic in existing.by_name
+        and (
+            offset.commit_timestamp_ms > deleted_ms
+            if offset.topic_id == ZERO_UUID
+            else existing.has(topic, offset.topic_id)
+        )
+    }
     return [key for key in partitions if key not in in_use]
 
 

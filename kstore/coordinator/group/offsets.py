@@ -86,7 +86,8 @@ class GroupOffsets(GroupOffsetsCore):
     def partitions_of(self, topics: Collection[str]) -> list[PartitionKey]:
         if (self.committed.keys() | {topic for topic, _, _ in self.uncommitted()}).isdisjoint(topics):
             return []
-        return [(topic, partition) for topic, partition in self.partitions() if topic in topics]
+        found = {(topic, index) for topic, indexes in self.committed.items() if topic in topics for index in indexes}
+        return sorted(found | {key for key in self.unstable() if key[0] in topics})
 
     def expired(
         self,

@@ -67,6 +67,7 @@ from kstore.errors import (
     RebalanceInProgressError,
     UnknownMemberIdError,
 )
+from kstore.errors.frames import drop_frames
 from kstore.errors.kafka_words import worded
 from kstore.isolation import isolated
 
@@ -456,9 +457,11 @@ class GroupShard:
             context.respond(ticket, error)
         return self._decision(context)
 
-    def on_topics_deleted(self, topics: Collection[str], monotonic_ms: int) -> Decision:
+    def delete_topic_offsets(
+        self, ticket: Ticket | None, deleted: cleanup.DeletedTopics, monotonic_ms: int
+    ) -> Decision:
         context = DecisionContext(self.state, monotonic_ms)
-        cleanup.on_topics_deleted(frozenset(topics), context)
+        cleanup.delete_topic_offsets(deleted, context, ticket)
         return self._decision(context)
 
     # --- groups ---
@@ -497,7 +500,7 @@ class GroupShard:
                 self._check_group_id(group_id, may_be_empty=True)
                 errors.append(None)
             except KafkaError as error:
-                errors.append(error)
+                errors.append(drop_frames(error))
         cleanup.delete_groups(group_ids, errors, context, ticket)
         return self._decision(context)
 

@@ -7,11 +7,16 @@ the election of this coordinator, and with it each topic that an earlier coordin
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
+from kstore.coordinator.group.cleanup import DeletedTopics
 from kstore.coordinator.group.config import GroupConfig
 from kstore.coordinator.group.decision_context import Metadata
 from kstore.coordinator.group.shard import GroupShard
+from kstore.errors import KafkaError
+from kstore.errors.frames import drop_frames
 from kstore.model import TopicPartition
+from kstore.server.coordinators.coordinator import Reply
 from kstore.server.coordinators.shard_runner import LogSettings, ShardRunner
+from kstore.server.time_slices import next_slice
 
 if TYPE_CHECKING:
     from kstore.server.config.server_config import ServerConfig
@@ -75,4 +80,23 @@ class GroupRunner(ShardRunner[GroupShard]):
         if not self.shard.is_loaded:
             self.deleted_topics += names
             return
-        self.decide(lambda shard, monotonic_ms: shard.on_topics_deleted(names, monotonic_ms))
+        deleted = DeletedTopics(frozenset(names), self._context.clock.now_ms(), list(reversed(self.shard.state.groups)))
+        self._delete_some_offsets(deleted, None)
+        if deleted.unvisited_groups:
+            self._context.start_task(self._delete_other_offsets(deleted))
+
+    def _delete_some_offsets(self, deleted: DeletedTopics, written: Reply | None) -> None:
+        self.decide(lambda shard, monotonic_ms: shard.delete_topic_offsets(written, deleted, monotonic_ms))
+
+    async def _delete_other_offsets(self, deleted: DeletedTopics) -> None:
+        """Each step waits for its tombstones, so that a slow disk does not leave all of them in memory."""
+        while deleted.unvisited_groups:
+            await next_slice()
+            if self.is_gone:
+                return
+            self._delete_some_offsets(deleted, written := Reply())
+            self._context.effects.end_turn()
+            try:
+                await written
+            except KafkaError as error:  # The shard was unloaded.
+                drop_frames(error)

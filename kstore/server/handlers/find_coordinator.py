@@ -9,7 +9,8 @@ topic.
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from typing import Any, NamedTuple
 
 from kstore._native.network.connection import Request
@@ -22,11 +23,14 @@ from kstore.errors import (
 from kstore.errors.kafka_words import client_message
 from kstore.protocol.api_keys import Api
 from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
+from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import CLUSTER_ACTION, DESCRIBE_GROUP, DESCRIBE_TRANSACTIONAL_ID
 from kstore.server.context import Context
 from kstore.server.coordinators.coordinator import Coordinator
 from kstore.server.responses.live_brokers import brokers, partition_state
-from kstore.server.responses.respond import respond, respond_later
+from kstore.server.responses.respond import ResponseSteps, respond, respond_in_slices
+from kstore.server.time_slices import in_slices
+from kstore.steps import Steps
 
 AnyCoordinator = Coordinator[Any]
 
@@ -36,35 +40,53 @@ SHARE = 2
 BATCHED_FROM = 4
 SHARE_FROM = 6
 SHARE_KEY = r"(?sa).+:[\w-]{22}:\d+"
+# So many keys are handled in one step.
+KEYS_A_STEP = 256
 
 
 class Node(NamedTuple):
-    """The coordinator, or an error. In versions for one key, the error message of a success is NONE."""
+    """The coordinator, or an error."""
 
     id: int = -1
     host: str = ""
     port: int = -1
     error_code: int = NONE
-    error_message: str = "NONE"
+    error_message: str = ""
+
+
+class CoordinatorRow(NamedTuple):
+    key: str
+    node_id: int
+    host: str
+    port: int
+    error_code: int
+    error_message: str
+
+
+class Search(NamedTuple):
+    """The keys of a request, their kind of coordinator, and the function that returns the errors of denied keys."""
+
+    keys: Sequence[str]
+    coordinator: AnyCoordinator
+    denials: Callable[[Sequence[str]], dict[str, KafkaError]]
 
 
 def handle(context: Context, request: Request) -> object:
     asked = FindCoordinatorRequest.decode(request.buffer, request.position, request.limit, request.api_version)
     keys = asked.coordinator_keys if request.api_version >= BATCHED_FROM else [asked.key]
-    coordinator: AnyCoordinator
     if asked.key_type == GROUP:
-        coordinator, denials = context.groups, context.authorizer.denials(request, DESCRIBE_GROUP, keys)
+        search = Search(keys, context.groups, partial(context.authorizer.denials, request, DESCRIBE_GROUP))
     elif asked.key_type == TRANSACTION:
-        coordinator = context.transactions
-        denials = context.authorizer.denials(request, DESCRIBE_TRANSACTIONAL_ID, keys)
+        denials = partial(context.authorizer.denials, request, DESCRIBE_TRANSACTIONAL_ID)
+        search = Search(keys, context.transactions, denials)
     elif asked.key_type == SHARE and request.api_version >= SHARE_FROM and Api.SHARE_FETCH in context.backend.apis:
-        coordinator, denials = context.shares, share_refusals(context, request, keys)
+        search = Search(keys, context.shares, partial(share_refusals, context, request))
     else:
         refusal = InvalidRequestError(f"there are no coordinators of type {asked.key_type}")
-        return respond(request, answer(request, keys, [refused(refusal)] * len(keys)))
-    if coordinator.topic.name not in context.topics.image.topics and any(key not in denials for key in keys):
-        return respond_later(context, request, create_and_find(context, request, coordinator, keys, denials))
-    return respond(request, find(context, request, coordinator, keys, denials))
+        search = Search(keys, context.groups, lambda some: dict.fromkeys(some, refusal))
+    if len(keys) <= KEYS_A_STEP and search.coordinator.topic.name in context.topics.image.topics:
+        return respond(request, answer(request, rows_of(context, request, search, keys)))
+    return respond_in_slices(context, request, find_or_create(context, request, search))
 
 
 def share_refusals(context: Context, request: Request, keys: Sequence[str]) -> dict[str, KafkaError]:
@@ -74,30 +96,57 @@ def share_refusals(context: Context, request: Request, keys: Sequence[str]) -> d
     return {key: InvalidRequestError(f"{key[:100]!r} is not like group:topicId:partition") for key in wrong}
 
 
-async def create_and_find(
-    context: Context, request: Request, coordinator: AnyCoordinator, keys: Sequence[str], denials: dict[str, KafkaError]
-) -> FindCoordinatorResponse:
+def portions(keys: Sequence[str]) -> Iterator[Sequence[str]]:
+    return (keys[first : first + KEYS_A_STEP] for first in range(0, len(keys), KEYS_A_STEP))
+
+
+def find_or_create(context: Context, request: Request, search: Search) -> ResponseSteps:
+    if search.coordinator.topic.name not in context.topics.image.topics:
+        for keys in portions(search.keys):
+            if not search.denials(keys).keys() >= set(keys):
+                return create_and_find(context, request, search)
+            yield
+    return (yield from find(context, request, search))
+
+
+async def create_and_find(context: Context, request: Request, search: Search) -> FindCoordinatorResponse:
+    failure = None
     try:
-        await coordinator.create_topic()
+        await search.coordinator.create_topic()
     except KafkaError as error:
-        reason = CoordinatorNotAvailableError(f"{coordinator.topic.name} cannot be created: {error}")
-        return answer(request, keys, [refused(denials.get(key, reason)) for key in keys])
-    return find(context, request, coordinator, keys, denials)
+        failure = refused(CoordinatorNotAvailableError(f"{search.coordinator.topic.name} cannot be created: {error}"))
+    return await in_slices(find(context, request, search, failure))
 
 
 def find(
-    context: Context, request: Request, coordinator: AnyCoordinator, keys: Sequence[str], denials: dict[str, KafkaError]
-) -> FindCoordinatorResponse:
-    nodes = [
-        refused(denials[key]) if key in denials else coordinator_of(context, request, coordinator, key) for key in keys
-    ]
-    return answer(request, keys, nodes)
+    context: Context, request: Request, search: Search, failure: Node | None = None
+) -> Steps[FindCoordinatorResponse]:
+    rows = []
+    for keys in portions(search.keys):
+        rows += rows_of(context, request, search, keys, failure)
+        yield
+    return answer(request, rows)
 
 
-def coordinator_of(context: Context, request: Request, coordinator: AnyCoordinator, key: str) -> Node:
-    name = coordinator.topic.name
+def rows_of(
+    context: Context, request: Request, search: Search, keys: Sequence[str], failure: Node | None = None
+) -> list[CoordinatorRow]:
+    """With a `failure`, all keys that are not denied get it."""
+    denials, rows = search.denials(keys), []
+    nodes: dict[int, Node] = {}
+    for key in keys:
+        if key in denials:
+            node = refused(denials[key])
+        elif (index := search.coordinator.partition_for(key)) in nodes:
+            node = nodes[index]
+        else:
+            node = nodes[index] = failure or leader_of(context, request, search.coordinator.topic.name, index)
+        rows.append(CoordinatorRow(key, *node))
+    return rows
+
+
+def leader_of(context: Context, request: Request, name: str, index: int) -> Node:
     topic = context.topics.image.topics.get(name)
-    index = coordinator.partition_for(key)
     if topic is not None:
         state = partition_state(context, name, index, topic.partitions[index])
         node = node_of(context, request, state.leader)
@@ -118,26 +167,14 @@ def refused(error: KafkaError) -> Node:
     return Node(error_code=error.code, error_message=client_message(error))
 
 
-def answer(request: Request, keys: Sequence[str], nodes: Sequence[Node]) -> FindCoordinatorResponse:
-    if request.api_version < BATCHED_FROM:
-        (node,) = nodes
-        return FindCoordinatorResponse(
-            error_code=node.error_code,
-            error_message=node.error_message,
-            node_id=node.id,
-            host=node.host,
-            port=node.port,
-        )
+def answer(request: Request, rows: Sequence[CoordinatorRow]) -> FindCoordinatorResponse:
+    if request.api_version >= BATCHED_FROM:
+        return FindCoordinatorResponse(coordinators=as_structs(FindCoordinatorResponse.Coordinator, rows))
+    (row,) = rows
     return FindCoordinatorResponse(
-        coordinators=[
-            FindCoordinatorResponse.Coordinator(
-                key=key,
-                node_id=node.id,
-                host=node.host,
-                port=node.port,
-                error_code=node.error_code,
-                error_message=node.error_message if node.error_code else "",
-            )
-            for key, node in zip(keys, nodes, strict=True)
-        ]
+        error_code=row.error_code,
+        error_message=row.error_message if row.error_code else "NONE",
+        node_id=row.node_id,
+        host=row.host,
+        port=row.port,
     )

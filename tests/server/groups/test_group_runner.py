@@ -1,7 +1,9 @@
-"""A broker that becomes coordinator before it gets the metadata of its election."""
+"""A coordinator whose topics change: before it gets the metadata of its election, and while it serves."""
 
 import pytest
 
+from kstore.coordinator.group import cleanup
+from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.server.app import App
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.groups.group_runner import GroupRunner
@@ -65,3 +67,24 @@ def test_stale_image_neither_hides_nor_deletes_an_offset(broker, monkeypatch, ea
     broker.call(update)
     wait_until(lambda: member.fetch(KEY)[0] == NONE, timeout=20, what="the offsets are loaded")
     assert member.fetch(KEY)[1][KEY][0] == 7
+
+
+def test_offsets_of_a_deleted_topic_go_in_steps(start_broker, monkeypatch):
+    monkeypatch.setattr(cleanup, "OFFSETS_PER_DELETION_STEP", 1)
+    broker = start_broker(overrides={"offsets.topic.num.partitions": "1"})
+    client = broker.connect()
+    client.create_topic("orders")
+    client.create_topic("kept")
+    for group_id in "abcd":
+        member = Member(client, group_id)
+        member.find()
+        assert set(member.commit({KEY: 7, ("kept", 0): 8}).values()) == {NONE}
+    steps, step = [], cleanup.delete_topic_offsets
+    monkeypatch.setattr(cleanup, "delete_topic_offsets", lambda *arguments: steps.append(step(*arguments)))
+    client.ask(DeleteTopicsRequest(topic_names=["orders"]), 5)
+
+    def topics_of_groups(app):
+        return [list(group.offsets.committed) for group in app.context.groups.runner_at(0).shard.state.groups.values()]
+
+    broker.wait_for(lambda app: topics_of_groups(app) == [["kept"]] * 4)
+    assert len(steps) == 4

@@ -6,6 +6,8 @@ from kstore._native.java_hash import partition_for
 from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest
 from kstore.protocol.messages.metadata import MetadataRequest
+from kstore.server import time_slices
+from kstore.server.handlers.find_coordinator import KEYS_A_STEP
 
 NONE, NO_COORDINATOR, INVALID_REQUEST = 0, 15, 42
 GROUP, TRANSACTION = 0, 1
@@ -103,3 +105,11 @@ def test_offline_partition_has_no_coordinator(start_broker):
     broker.call(lambda app: app.context.effects.deliver(app.context.replicas.take_offline([key], "for the test")))
     codes = [each.error_code for each in find(client, groups[0], groups[1])]
     assert codes == [NO_COORDINATOR, NONE]
+
+
+def test_many_keys_are_found_in_slices(start_broker, monkeypatch):
+    monkeypatch.setattr(time_slices, "SLICE_S", 0)
+    client = start_broker(overrides={"offsets.topic.num.partitions": "2"}).connect()
+    keys = [f"group-{number}" for number in range(3 * KEYS_A_STEP)]
+    for _ in ("creates the topic", "finds it"):
+        assert [(each.key, each.error_code) for each in find(client, *keys)] == [(key, NONE) for key in keys]
