@@ -41,6 +41,8 @@ if TYPE_CHECKING:
 
 # The system repeats an unanswered SYN after one second.
 CONNECT_TIMEOUT_S = 2.0
+# A server has at least this long to answer a new connection.
+MIN_SILENCE_S = 1.0
 
 
 class Wakeups:
@@ -86,15 +88,21 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
         self._part_s = timeout_s / 4
         self._server: socket.socket | None = None
         self._heard_s = 0.0
-        # How long the server may be silent. kazoo's own limits apply until the session timeout is negotiated.
-        self.max_silence_s = math.inf
+        # How long the server may be silent.
+        self._max_silence_s = math.inf
+        # The same until a session starts. It doubles after each silence, so that a slow server is reached too.
+        self._first_silence_s = max(MIN_SILENCE_S, self._part_s)
+
+    def on_session(self, max_silence_s: float) -> None:
+        self._max_silence_s, self._first_silence_s = max_silence_s, max(MIN_SILENCE_S, self._part_s)
 
     def create_socket_pair(self) -> tuple[Wakeups, Wakeups]:
         wakeups = Wakeups()
         return wakeups, wakeups
 
     def create_connection(self, address: tuple[str, int], **_options: object) -> socket.socket:
-        """Gives each server a part of the time, because kazoo would wait a whole session for a silent one.
+        """Gives each server a part of the time, because kazoo would wait a whole session for a silent one. A
+        server that is starting may ignore one connection, and answer the next.
 
         It uses our TLS context, because kazoo's always trusts the system's authorities too.
         """
@@ -103,13 +111,13 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
         if self._tls is not None:
             with server as plain:
                 server = tls_context(self._tls).wrap_socket(plain, server_hostname=self._members.name_of(address))
-        self._server, self.max_silence_s = server, math.inf
+        self._server, self._heard_s, self._max_silence_s = server, time.monotonic(), self._first_silence_s
         return server
 
     def select(
         self, readers: Sequence["HasFileno"], writers: Sequence["HasFileno"], errors: Sequence[object], timeout_s: float
     ) -> Sequence[Sequence[object]]:
-        """Raises ConnectionDropped if no byte has arrived for `max_silence_s`, as ZooKeeper's own client does.
+        """Raises ConnectionDropped if no byte has arrived for `_max_silence_s`, as ZooKeeper's own client does.
 
         kazoo gives up only after an unanswered ping, and each call postpones the next ping. So it would stay with a
         dead server for as long as calls are being made, and its session would expire unnoticed.
@@ -118,13 +126,15 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
         if server in readers and isinstance(server, ssl.SSLSocket) and server.pending():
             # One TLS record may contain several responses. The socket is empty then, and kazoo would wait for more.
             return [server], [], []
-        deadline_s = self._heard_s + self.max_silence_s
+        deadline_s = self._heard_s + self._max_silence_s
         timeout_s = max(0, min(timeout_s, deadline_s - time.monotonic()))
         ready: Sequence[Sequence[object]] = super().select(readers, writers, errors, timeout_s)
         if server in ready[0]:
             self._heard_s = time.monotonic()
         elif server in readers and time.monotonic() >= deadline_s:
-            raise ConnectionDropped(f"the server has been silent for {self.max_silence_s:.1f} s")
+            if self._max_silence_s == self._first_silence_s:
+                self._first_silence_s *= 2
+            raise ConnectionDropped(f"the server has been silent for {self._max_silence_s:.1f} s")
         return ready
 
 
@@ -161,7 +171,7 @@ class Connection(ConnectionHandler):  # type: ignore[misc]
                 raise error.__cause__ from None
             raise
         self._has_connected, self._last_server = True, (host, address, port)
-        self.handler.max_silence_s = read_timeout_ms / 1000
+        self.handler.on_session(read_timeout_ms / 1000)
         return read_timeout_ms, connect_timeout_ms
 
 

@@ -5,7 +5,7 @@ import ssl
 import struct
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 
 SESSION_ID = 7
 PING, SASL, CLOSE = 11, 102, -11
@@ -57,8 +57,12 @@ def stay_silent(peer: Peer) -> None:
 
 
 class ScriptedServer:
-    def __init__(self, *scripts: Callable[[Peer], None], tls: ssl.SSLContext | None = None) -> None:
-        """Each connection runs the next script after its session is accepted. The port refuses until `start`."""
+    def __init__(self, *scripts: Callable[[Peer], None], tls: ssl.SSLContext | None = None, ignored: int = 0) -> None:
+        """Each connection runs the next script after its session is accepted. The port refuses until `start`.
+
+        The first `ignored` connections get no answer at all.
+        """
+        self._ignored = ignored
         self._scripts = list(scripts)
         self._tls = tls
         self._listener = socket.socket()
@@ -70,7 +74,9 @@ class ScriptedServer:
         threading.Thread(target=self._run, daemon=True).start()
 
     def _run(self) -> None:
-        with self._listener:
+        with self._listener, ExitStack() as ignored:
+            for _ in range(self._ignored):
+                ignored.enter_context(self._listener.accept()[0])
             for script in self._scripts:
                 connection, _ = self._listener.accept()
                 peer = Peer(self._tls.wrap_socket(connection, server_side=True) if self._tls else connection)

@@ -64,6 +64,17 @@ def test_calls_without_a_connection_do_not_block_and_are_sent_later() -> None:
     client.close()
 
 
+@pytest.mark.extended
+def test_first_connection_without_an_answer_is_replaced() -> None:
+    server = ScriptedServer(serve, ignored=1)
+    server.start()
+    client = Client(server.address, NO_SECURITY, LONG_SESSION_MS, connection_timeout_ms=4000)
+    client.start(PATIENCE_S)
+    assert client.client_id[0] == SESSION_ID
+    client.stop()
+    client.close()
+
+
 def test_silent_server_is_left_while_calls_are_made(connect) -> None:
     client = connect(ScriptedServer(stay_silent, serve), timeout_ms=3000)
     first = client.exists_async("/")
