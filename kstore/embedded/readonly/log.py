@@ -111,6 +111,8 @@ class LogInFiles(QueueSource, Closable):
         self._lookup: FileLookup | None = None
         # The result of `_read_version`, which holds while these files are unchanged.
         self._known_version: tuple[FileTimes, object] = (FileTimes(is_settled), None)
+        # The `timestamp_bound` of sealed segments by base offset. They hold while the directory is unchanged.
+        self._timestamp_bounds: tuple[Names | None, dict[int, int]] = (None, {})
         self._flushed_end = FlushedEnd()
         self._waiting: set[Wakeup] = set()
         # The time at which a wait has last found new records.
@@ -364,7 +366,7 @@ class LogInFiles(QueueSource, Closable):
     def _find(self, timestamp_ms: int) -> int | None:
         def look(names: Names) -> int | None:
             start = self._start(names)
-            for segment in self._segments_from(names, start):
+            for segment in self._segments_not_before(names, start, timestamp_ms):
                 found = segment.offset_for_timestamp(timestamp_ms, start)
                 if found is not None:
                     return found
@@ -372,6 +374,19 @@ class LogInFiles(QueueSource, Closable):
 
         found = self._look(look)
         return found if found is not None and found < self._bounds()[1] else None
+
+    def _segments_not_before(self, names: Names, offset: int, timestamp_ms: int) -> Iterator[OpenSegment]:
+        """As `_segments_from`, but without the sealed segments whose records are all older than `timestamp_ms`."""
+        known_names, bounds = self._timestamp_bounds
+        if known_names is not names:
+            _, bounds = self._timestamp_bounds = names, {}
+        for base in names.bases[max(bisect_right(names.bases, offset) - 1, 0) : -1]:
+            if bounds.get(base, LONG_MAX) >= timestamp_ms:
+                segment = OpenSegment(self._paths_of(names, base), is_last=False)
+                bounds[base] = segment.timestamp_bound()
+                if bounds[base] >= timestamp_ms:
+                    yield segment
+        yield from self._segments_from(names, LONG_MAX)
 
     def _committed_finder(self, end_offset: int = LONG_MAX) -> FindCommitted:
         return self._transaction_scan(end_offset).find_committed

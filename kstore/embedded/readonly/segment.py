@@ -27,6 +27,7 @@ logger = logging.getLogger(__name__)
 
 WHOLE = (EndState.CLEAN, EndState.SPARE)
 ZERO_HEADER = bytes(HEADER_SIZE)
+UNUSABLE_INDEX = (FileNotFoundError, CorruptIndexError, CorruptRecordError, ValueError)
 
 
 class SegmentPaths:
@@ -196,11 +197,18 @@ class OpenSegment:
             if judge_stored_gap(paths.directory, missing[-1]) is not Gap.LEGITIMATE:
                 logger.warning("%s", gap_warning(paths.directory, missing))
 
+    def timestamp_bound(self) -> int:
+        """No record of this sealed segment has a later timestamp. LONG_MAX if its time index does not tell."""
+        with suppress(*UNUSABLE_INDEX):
+            last_entry = self._time_index().last_entry
+            if (position := self._batch_of(last_entry)) is not None:
+                # Check the batches after the last index entry too, because the end of the index may be missing.
+                return max(last_entry[0], self._records.largest_timestamp(position)[0])
+        return LONG_MAX
+
     def offset_for_timestamp(self, timestamp_ms: int, start_offset: int) -> int | None:
         """Offset of the first record from `start_offset` on with this or a later timestamp. None if there is none."""
         for position in (self._position_before(timestamp_ms), 0):
-            if position is None:
-                return None
             try:
                 found = self._records.search_for_timestamp(timestamp_ms, position, start_offset)
                 if found is None and not (self.end and self.end.is_damaged):
@@ -211,21 +219,17 @@ class OpenSegment:
                     raise
         return None
 
-    def _position_before(self, timestamp_ms: int) -> int | None:
-        """A position before all batches with this or a later timestamp. None if there are none."""
-        index = TimeIndex(self._paths.time_index, self.base_offset, 0, False)
+    def _position_before(self, timestamp_ms: int) -> int:
+        """A position before all batches with this or a later timestamp."""
+        index = self._time_index()
         try:
             before, last = self._batch_of(index.lookup(timestamp_ms)), self._batch_of(index.last_entry)
-            if before is None or last is None:
-                return 0
-            if not self._is_last and index.last_entry[0] < timestamp_ms:
-                # Check the batches after the last index entry too, because the end of the index may be missing.
-                if self._records.largest_timestamp(last)[0] < timestamp_ms:
-                    return None
-                before = last
-            return before
-        except (FileNotFoundError, CorruptIndexError, CorruptRecordError, ValueError):
+        except UNUSABLE_INDEX:
             return 0
+        return 0 if before is None or last is None else before
+
+    def _time_index(self) -> TimeIndex:
+        return TimeIndex(self._paths.time_index, self.base_offset, 0, False)
 
     def _batch_of(self, entry: tuple[int, int]) -> int | None:
         """Position of the batch of a time index entry. None if the entry does not match a batch."""

@@ -15,6 +15,7 @@ import pytest
 import kstore
 from kstore.embedded.readonly import log as readonly_log
 from kstore.embedded.readonly.segment import OpenSegment
+from kstore.log.storage import cached_file
 from tests.fix_broker import Client, StartBroker, batch
 from tests.fix_kafka import StartKafka
 from tests.golden.golden import GOLDEN, KRAFT, golden
@@ -116,6 +117,19 @@ def test_times_are_looked_up_as_the_owner_does(segments: tuple[kstore.Log, kstor
     log.close()
     assert reader.start_offset == 150
     assert reader.offset_for_timestamp(0) == 150
+
+
+def test_repeated_search_by_time_opens_no_older_segment(
+    segments: tuple[kstore.Log, kstore.ReadonlyLog], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _, reader = segments
+    monkeypatch.setattr(cached_file, "is_settled", lambda _changed_ns: True)
+    for _ in range(3):  # A listing is kept when two agree.
+        assert reader.offset_for_timestamp(NOW + 1500) == 150
+    opened, bound = [], OpenSegment.timestamp_bound
+    monkeypatch.setattr(OpenSegment, "timestamp_bound", lambda segment: opened.append(segment) or bound(segment))
+    assert [reader.offset_for_timestamp(NOW + 10 * offset) for offset in (140, 3)] == [140, 3]
+    assert len(opened) == 2
 
 
 def test_readonly_log_changes_no_file(segments: tuple[kstore.Log, kstore.ReadonlyLog], tmp_path: Path) -> None:
