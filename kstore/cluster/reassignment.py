@@ -19,6 +19,7 @@ from kstore.errors import (
     NoReassignmentInProgressError,
     UnknownTopicOrPartitionError,
 )
+from kstore.errors.frames import drop_frames
 from kstore.errors.kafka_words import worded
 from kstore.model import NO_LEADER, TopicPartition
 
@@ -59,9 +60,10 @@ def check_target(partition: PartitionImage, target: Iterable[int], *, live: Cont
             InvalidReplicaAssignmentError(f"the replicas {replicas} name a broker twice"),
             repeated_broker_words(replicas),
         )
-    if any(replica < 0 for replica in replicas):
+    if min(replicas) < 0:
         raise InvalidReplicaAssignmentError(f"the replicas {replicas} have a negative broker id")
-    dead = [replica for replica in with_target(partition, replicas).adding_replicas if replica not in live]
+    original = original_replicas(partition)
+    dead = [replica for replica in replicas if replica not in original and replica not in live]
     if dead:
         raise worded(
             InvalidReplicaAssignmentError(f"the new replicas {dead} are on brokers that are not alive"),
@@ -84,10 +86,12 @@ def standalone_refusal(
         return UnknownTopicOrPartitionError(f"there is no partition {key}")
     if target is None:
         return NoReassignmentInProgressError(f"{key} is not being reassigned")
+    if target == partition.replicas:
+        return None
     try:
         check_target(partition, target, live=())
     except InvalidReplicaAssignmentError as error:
-        return error
+        return drop_frames(error)
     return None
 
 

@@ -286,13 +286,6 @@ class Partition(PartitionCore):
             raise self._end_not_known()
         return None
 
-    def epoch_end_offset(self, epoch: int, *, current_leader_epoch: int, replica_id: int = CONSUMER) -> EpochEndOffset:
-        """The end of the largest epoch that is not above `epoch` (OffsetForLeaderEpoch, rule truncation-point)."""
-        leader = self.require_leader(current_leader_epoch)
-        if replica_id >= 0:
-            leader.check_replica(replica_id, current_leader_epoch=current_leader_epoch)
-        return self.log.epoch_end_offset(epoch)
-
     def deletion_offset(self, before_offset: int) -> int:
         """The new log start for DeleteRecords, where -1 stands for the high watermark.
 

@@ -60,7 +60,9 @@ class Secured:
     def add_user(self, nodes: Nodes) -> None:
         """Returns when all brokers accept the password."""
         controller = nodes.controller
-        controller.host.run(controller.context.users.change(USER, {MECHANISM: self._credential}))
+        errors = controller.host.run(controller.context.users.change({USER: {MECHANISM: self._credential}}))
+        if errors:
+            raise errors[USER]
         wait_for(
             f"the password of user {USER!r}",
             lambda: all(each.context.users.credential(USER, MECHANISM) == self._credential for each in nodes.running),

@@ -147,6 +147,16 @@ cdef class PartitionCore:
         could go back (rule new-leader-watermark)."""
         return self.leader is None or self.log.high_watermark >= <int64_t>self.leader.epoch_start_offset
 
+    def epoch_end_offset(self, epoch, int32_t current_leader_epoch, int32_t replica_id=-1):
+        """The end of the largest epoch that is not above `epoch` (OffsetForLeaderEpoch, rule truncation-point).
+
+        A consumer has a negative `replica_id`.
+        """
+        cdef LeaderCore leader = PartitionCore.require_leader(self, current_leader_epoch)
+        if replica_id >= 0:
+            leader.check_replica(replica_id, broker_epoch=-1, current_leader_epoch=current_leader_epoch)
+        return self.log.epoch_end_offset(epoch)
+
     cpdef object diverging_epoch(self, int64_t fetch_offset, int32_t last_fetched_epoch):
         """The end of the last epoch that the reader's log has in common with ours, None if it has not diverged (rule
         divergence-check).

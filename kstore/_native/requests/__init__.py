@@ -6,5 +6,5 @@ A type whose name ends with Core has the work of every request. Its subclass in 
 
 In dependency order: context, traffic, quotas, grants, watchers, purgatory, fetch_session, effects, flusher,
 round_writer, coordinator_append, markers, shard_runner, addition, dispatcher, fetch, early_checks, produce, fetch_task,
-list_offsets.
+list_offsets, producer_rows.
 """

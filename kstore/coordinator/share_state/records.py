@@ -7,7 +7,7 @@ Kafka cannot replay another one.
 from functools import cache, lru_cache
 
 from kstore.coordinator.group.records import decode_part, encode_part, version_of
-from kstore.coordinator.share_state.state import Range, ShareKey, ShareState
+from kstore.coordinator.share_state.state import NO_STATE, Range, ShareKey, ShareState
 from kstore.coordinator.writes import Record
 from kstore.protocol.messages.share_state_records import ShareSnapshotValue, ShareStateKey, ShareUpdateValue
 from kstore.protocol.schema import MessageStruct
@@ -25,11 +25,12 @@ def _state_fields(kind: MessageStruct) -> list[str]:
 def state_of(struct: MessageStruct) -> ShareState:
     """The fields of a state that a record, a request or a response has."""
     fields = {name: getattr(struct, name) for name in _state_fields(struct.__class__)}
-    fields["state_batches"] = [
-        Range(each.first_offset, each.last_offset, each.delivery_state, each.delivery_count)
-        for each in fields.get("state_batches", ())
-    ]
-    return ShareState(**fields)
+    if "state_batches" in fields:
+        fields["state_batches"] = [
+            Range(each.first_offset, each.last_offset, each.delivery_state, each.delivery_count)
+            for each in fields["state_batches"]
+        ]
+    return ShareState(**fields) if fields else NO_STATE
 
 
 def struct_of(message: MessageStruct, kind: MessageStruct, state: ShareState, **others: object) -> MessageStruct:

@@ -13,7 +13,7 @@
 """
 
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 from kstore._native.partition_set import PartitionSet
 from kstore.coordinator.timers import Key, Timers
@@ -397,14 +397,14 @@ class TransactionShard:
             raise TransactionalIdNotFoundError(f"there is no transactional id {transactional_id!r}")
         return transaction.metadata
 
-    def listed(self) -> Iterator[tuple[str, TransactionMetadata]]:
+    def listed(self) -> list[tuple[str, TransactionMetadata]]:
         """All transactional ids with their state. Raises KafkaError."""
         self._check_loaded()
-        return (
+        return [
             (transaction.transactional_id, transaction.metadata)
             for transaction in self._transactions.values()
             if not isinstance(transaction.write, Expiry)
-        )
+        ]
 
     # --- writes ---
 

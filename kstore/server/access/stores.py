@@ -36,4 +36,5 @@ class UserStore(Protocol):
 
     def all(self) -> Mapping[str, Credentials]: ...
 
-    async def change(self, user: str, changes: CredentialChanges) -> None: ...
+    async def change(self, changes: Mapping[str, CredentialChanges]) -> Mapping[str, KafkaError]:
+        """Returns the errors of the users whose credentials stay as they were."""

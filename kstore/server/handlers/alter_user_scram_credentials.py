@@ -11,6 +11,7 @@ broker accepts both mechanisms of a user in one request.
 from kstore._native.network.connection import Request
 from kstore.cluster.access.users import MECHANISMS, CredentialChanges
 from kstore.errors import DuplicateResourceError, KafkaError, RequestTimedOutError, UnsupportedSaslMechanismError
+from kstore.errors.frames import drop_frames
 from kstore.protocol.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
     AlterUserScramCredentialsResponse,
@@ -19,10 +20,15 @@ from kstore.security.scram_credential import ScramCredential
 from kstore.server.access.actions import ALTER_CLUSTER
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
+from kstore.server.time_slices import TimeSlices
 
 Entry = (
     AlterUserScramCredentialsRequest.ScramCredentialDeletion | AlterUserScramCredentialsRequest.ScramCredentialUpsertion
 )
+Result = AlterUserScramCredentialsResponse.AlterUserScramCredentialsResult
+
+# The users of one change of the store. They keep the event loop busy for about two milliseconds.
+USERS_AT_ONCE = 100
 
 
 def handle(context: Context, request: Request) -> object:
@@ -39,20 +45,38 @@ async def alter(
     asked_entries: list[Entry] = [*asked.deletions, *asked.upsertions]
     for entry in asked_entries:
         entries_by_user.setdefault(entry.name, []).append(entry)
-    results = []
     refusal = context.authorizer.denial(request, ALTER_CLUSTER)
-    for user, entries in entries_by_user.items():
-        result = AlterUserScramCredentialsResponse.AlterUserScramCredentialsResult(user=user, error_message=None)
-        try:
-            if refusal is not None:
-                raise refusal.with_traceback(None)
-            await context.users.change(user, changes_of(entries))
-        except KafkaError as error:
-            result.error_code, result.error_message = error.code, str(error)
-            if isinstance(error, RequestTimedOutError):
-                refusal = error  # refuse the remaining users too, because each would wait as long
-        results.append(result)
+    users, slices = list(entries_by_user), TimeSlices()
+    results = []
+    for first in range(0, len(users), USERS_AT_ONCE):
+        some = {user: entries_by_user[user] for user in users[first : first + USERS_AT_ONCE]}
+        errors = dict.fromkeys(some, refusal) if refusal is not None else await change(context, some)
+        results += [result_of(user, errors.get(user)) for user in some]
+        # After a timeout the remaining users are refused too, because each portion would wait as long.
+        refusal = refusal or next((each for each in errors.values() if isinstance(each, RequestTimedOutError)), None)
+        await slices.give_way()
     return AlterUserScramCredentialsResponse(results=results)
+
+
+async def change(context: Context, entries_by_user: dict[str, list[Entry]]) -> dict[str, KafkaError]:
+    """Returns the errors of the users whose changes have failed."""
+    changes, errors = {}, dict[str, KafkaError]()
+    for user, entries in entries_by_user.items():
+        try:
+            changes[user] = changes_of(entries)
+        except KafkaError as error:
+            errors[user] = drop_frames(error)
+    try:
+        errors |= await context.users.change(changes)
+    except KafkaError as error:
+        errors |= dict.fromkeys(changes, drop_frames(error))
+    return errors
+
+
+def result_of(user: str, error: KafkaError | None) -> Result:
+    if error is None:
+        return Result(user=user, error_message=None)
+    return Result(user=user, error_code=error.code, error_message=str(error))
 
 
 def changes_of(entries: list[Entry]) -> CredentialChanges:

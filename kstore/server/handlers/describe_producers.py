@@ -5,58 +5,77 @@ KIP-664
 Kafka: KafkaApis.handleDescribeProducersRequest, UnifiedLog.activeProducers, DescribeProducersRequest.json
 """
 
+from collections.abc import Iterable
+from typing import NamedTuple
+
 from kstore._native.network.connection import Request
+from kstore._native.requests.producer_rows import producer_rows
 from kstore.cluster.topic_names import validate_topic_name
 from kstore.errors import KafkaError
-from kstore.log.producers.producer_entry import ProducerEntry
-from kstore.model import TopicPartition
 from kstore.protocol.messages.describe_producers import DescribeProducersRequest, DescribeProducersResponse
+from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import READ_TOPIC
 from kstore.server.context import Context
-from kstore.server.responses.respond import respond_later
-from kstore.server.time_slices import TimeSlices
+from kstore.server.responses.respond import respond_in_slices
+from kstore.steps import Steps
+
+PartitionResponse = DescribeProducersResponse.PartitionResponse
+
+# The partitions and producers of one step.
+ROWS_A_STEP = 200
+
+
+class ProducerRow(NamedTuple):
+    producer_id: int
+    producer_epoch: int
+    last_sequence: int
+    last_timestamp: int
+    coordinator_epoch: int
+    current_txn_start_offset: int
 
 
 def handle(context: Context, request: Request) -> object:
     asked = DescribeProducersRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    return respond_later(context, request, answer(context, request, asked))
+    return respond_in_slices(context, request, answer(context, request, asked))
 
 
-async def answer(context: Context, request: Request, asked: DescribeProducersRequest) -> DescribeProducersResponse:
+def answer(context: Context, request: Request, asked: DescribeProducersRequest) -> Steps[DescribeProducersResponse]:
     # A partition is described once, however often a small request names it.
     wanted: dict[str, dict[int, None]] = {}
     for topic in asked.topics:
         wanted.setdefault(topic.name, {}).update(dict.fromkeys(topic.partition_indexes))
-    slices = TimeSlices()
     topics = []
     for name, indexes in wanted.items():
-        partitions = [await describe(context, request, TopicPartition(name, index), slices) for index in indexes]
+        partitions = yield from describe(context, request, name, indexes)
         topics.append(DescribeProducersResponse.TopicResponse(name=name, partitions=partitions))
+        yield
     return DescribeProducersResponse(topics=topics)
 
 
-async def describe(
-    context: Context, request: Request, key: TopicPartition, slices: TimeSlices
-) -> DescribeProducersResponse.PartitionResponse:
-    """The producers of one partition, or the refusal."""
+def describe(context: Context, request: Request, topic: str, indexes: Iterable[int]) -> Steps[list[PartitionResponse]]:
+    """The producers of each partition, or the refusal."""
     try:
-        validate_topic_name(key.topic)
-        context.authorizer.require(request, READ_TOPIC, key.topic)
-        entries = list(context.replicas.get(*key).log.producer_state.producers.values())
+        validate_topic_name(topic)
+        context.authorizer.require(request, READ_TOPIC, topic)
     except KafkaError as error:
-        return DescribeProducersResponse.PartitionResponse(
-            partition_index=key.partition, error_code=error.code, error_message=str(error)
-        )
-    producers = await slices.map(state_of, entries)
-    return DescribeProducersResponse.PartitionResponse(partition_index=key.partition, active_producers=producers)
+        return [refused(index, error) for index in indexes]
+    here, partitions, described = context.replicas.topics.get(topic, {}), [], 0
+    for index in indexes:
+        if described >= ROWS_A_STEP:
+            described = 0
+            yield
+        described += 1
+        try:
+            partition = here.get(index) or context.replicas.get(topic, index)
+        except KafkaError as error:
+            partitions.append(refused(index, error))
+            continue
+        rows = producer_rows(partition.log.producer_state, ProducerRow)
+        described += len(rows)
+        producers = as_structs(DescribeProducersResponse.ProducerState, rows)
+        partitions.append(PartitionResponse(partition_index=index, active_producers=producers))
+    return partitions
 
 
-def state_of(entry: ProducerEntry) -> DescribeProducersResponse.ProducerState:
-    return DescribeProducersResponse.ProducerState(
-        producer_id=entry.producer_id,
-        producer_epoch=entry.epoch,
-        last_sequence=entry.last_sequence,
-        last_timestamp=entry.last_timestamp,
-        coordinator_epoch=entry.coordinator_epoch,
-        current_txn_start_offset=entry.current_txn_first_offset,
-    )
+def refused(index: int, error: KafkaError) -> PartitionResponse:
+    return PartitionResponse(partition_index=index, error_code=error.code, error_message=str(error))

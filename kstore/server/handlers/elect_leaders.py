@@ -6,6 +6,8 @@ Kafka: KafkaApis.handleElectLeaders, KafkaController.processReplicaLeaderElectio
 ReplicationControlManager.electLeaders, ElectLeadersRequest.json
 """
 
+from functools import cache
+
 from kstore._native.network.connection import Request
 from kstore.cluster.controller.controller_decisions import PREFERRED, UNCLEAN
 from kstore.errors import (
@@ -15,6 +17,7 @@ from kstore.errors import (
     KafkaError,
     UnknownTopicOrPartitionError,
 )
+from kstore.errors.frames import drop_frames
 from kstore.errors.kafka_words import client_message, worded
 from kstore.model import TopicPartition
 from kstore.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
@@ -41,12 +44,13 @@ async def elect(context: Context, request: Request, asked: ElectLeadersRequest) 
         results = dict(await context.backend.elect_leaders(asked.election_type, keys))
     except KafkaError as error:
         # Give each partition the error, because Kafka's clients read it there. Version 0 has no other error field.
-        results = dict.fromkeys(keys or (), error)
+        results = dict.fromkeys(keys or (), drop_frames(error))
         error_code = error.code if request.api_version >= 1 else NONE
     if keys is None:
         # For a request about all partitions, the response has only the partitions that needed an election.
         results = {key: error for key, error in results.items() if not isinstance(error, ElectionNotNeededError)}
     by_topic: dict[str, list[ElectLeadersResponse.PartitionResult]] = {}
+    message_of = cache(client_message)  # Many partitions may share one error.
     for key, refusal in results.items():
         if isinstance(refusal, UnknownTopicOrPartitionError):
             has_topic = key.topic in context.topics.image.topics
@@ -55,7 +59,7 @@ async def elect(context: Context, request: Request, asked: ElectLeadersRequest) 
             ElectLeadersResponse.PartitionResult(
                 partition_id=key.partition,
                 error_code=NONE if refusal is None else refusal.code,
-                error_message=None if refusal is None else client_message(refusal),
+                error_message=None if refusal is None else message_of(refusal),
             )
         )
     return ElectLeadersResponse(

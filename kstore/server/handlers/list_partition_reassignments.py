@@ -34,7 +34,9 @@ async def answer(context: Context, asked: ListPartitionReassignmentsRequest) -> 
         return ListPartitionReassignmentsResponse(error_code=error.code, error_message=client_message(error))
     wanted = None
     if asked.topics is not None:
-        wanted = {TopicPartition(topic.name, index) for topic in asked.topics for index in topic.partition_indexes}
+        moving = {key.topic for key in found}
+        topics = [topic for topic in asked.topics if topic.name in moving]
+        wanted = {TopicPartition(topic.name, index) for topic in topics for index in topic.partition_indexes}
     by_topic: dict[str, list[ListPartitionReassignmentsResponse.OngoingPartitionReassignment]] = {}
     for key, partition in found.items():
         if wanted is None or key in wanted:

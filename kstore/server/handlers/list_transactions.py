@@ -20,6 +20,9 @@ from kstore.server.context import Context
 from kstore.server.responses.respond import respond_in_slices
 from kstore.steps import Steps
 
+# A step ends after so much text of ids, because the time of a match grows with its length.
+CHARACTERS_A_STEP = 256
+
 
 class TransactionRow(NamedTuple):
     transactional_id: str
@@ -33,13 +36,16 @@ def handle(context: Context, request: Request) -> object:
 
 
 def answer(context: Context, request: Request, asked: ListTransactionsRequest) -> Steps[ListTransactionsResponse]:
-    rows = []
+    rows, characters = [], 0
     try:
         is_wanted = transaction_filter(asked, context.clock.now_ms())
         for name, metadata in context.transactions.listed():
-            if context.authorizer.allows(request, DESCRIBE_TRANSACTIONAL_ID, name) and is_wanted(name, metadata):
+            if is_wanted(name, metadata) and context.authorizer.allows(request, DESCRIBE_TRANSACTIONAL_ID, name):
                 rows.append(TransactionRow(name, metadata.producer_id, metadata.state.value))
-            yield
+            characters += len(name)
+            if characters >= CHARACTERS_A_STEP:
+                characters = 0
+                yield
     except KafkaError as error:
         return ListTransactionsResponse(error_code=error.code)
     return ListTransactionsResponse(

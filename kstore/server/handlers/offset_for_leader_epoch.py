@@ -16,31 +16,43 @@ from kstore.server.context import Context
 from kstore.server.network.inter_broker_listener import follower_or_consumer, may_be_from_broker
 from kstore.server.responses.respond import respond
 
+EpochEndOffset = OffsetForLeaderEpochResponse.EpochEndOffset
+
+LEADER_EPOCH_FROM = 1
+
 
 def handle(context: Context, request: Request) -> object:
     asked = OffsetForLeaderEpochRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    is_from_broker = may_be_from_broker(context, request)
     may_see_all = context.authorizer.allows(request, CLUSTER_ACTION)
     topics = []
     for topic in asked.topics:
-        partitions = []
-        for part in topic.partitions:
-            answer = OffsetForLeaderEpochResponse.EpochEndOffset(partition=part.partition)
-            try:
-                if not may_see_all:
-                    context.authorizer.require(request, DESCRIBE_TOPIC, topic.topic)
-                partition = context.replicas.get(topic.topic, part.partition)
-                replica_id = follower_or_consumer(partition, asked.replica_id, is_from_broker=is_from_broker)
-                found = partition.epoch_end_offset(
-                    part.leader_epoch, current_leader_epoch=part.current_leader_epoch, replica_id=replica_id
-                )
-                if partition.archive is not None and replica_id < 0:
-                    found = context.archives.epoch_end_offset(partition.archive, part.leader_epoch, found)
-                epoch, answer.end_offset = found
-                if request.api_version >= 1:
-                    answer.leader_epoch = epoch
-            except KafkaError as error:
-                answer.error_code = error.code
-            partitions.append(answer)
-        topics.append(OffsetForLeaderEpochResponse.OffsetForLeaderTopicResult(topic=topic.topic, partitions=partitions))
+        if not may_see_all and (denial := context.authorizer.denial(request, DESCRIBE_TOPIC, topic.topic)):
+            ends = [EpochEndOffset(partition=part.partition, error_code=denial.code) for part in topic.partitions]
+        else:
+            ends = find_ends(context, request, topic, asked.replica_id)
+        topics.append(OffsetForLeaderEpochResponse.OffsetForLeaderTopicResult(topic=topic.topic, partitions=ends))
     return respond(request, OffsetForLeaderEpochResponse(topics=topics))
+
+
+def find_ends(
+    context: Context, request: Request, topic: OffsetForLeaderEpochRequest.OffsetForLeaderTopic, sender_id: int
+) -> list[EpochEndOffset]:
+    is_from_broker = sender_id >= 0 and may_be_from_broker(context, request)
+    here, has_epochs = context.replicas.topics.get(topic.topic, {}), request.api_version >= LEADER_EPOCH_FROM
+    ends = []
+    for part in topic.partitions:
+        end = EpochEndOffset()
+        end.partition = index = part.partition
+        try:
+            partition = here.get(index) or context.replicas.get(topic.topic, index)
+            replica_id = follower_or_consumer(partition, sender_id, is_from_broker=is_from_broker)
+            found = partition.epoch_end_offset(part.leader_epoch, part.current_leader_epoch, replica_id)
+            if partition.archive is not None and replica_id < 0:
+                found = context.archives.epoch_end_offset(partition.archive, part.leader_epoch, found)
+            end.end_offset = found.end_offset
+            if has_epochs:
+                end.leader_epoch = found.epoch
+        except KafkaError as error:
+            end.error_code = error.code
+        ends.append(end)
+    return ends

@@ -14,6 +14,7 @@ from kstore._native.network.connection import Request
 from kstore.coordinator.share_state.records import state_of, struct_of
 from kstore.coordinator.share_state.state import ShareKey
 from kstore.errors import KafkaError
+from kstore.errors.frames import drop_frames
 from kstore.protocol.messages import schema
 from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import CLUSTER_ACTION
@@ -36,7 +37,7 @@ def refusal_of(context: Context, request: Request) -> KafkaError | None:
     try:
         require_broker(context, request)
     except KafkaError as error:
-        return error
+        return drop_frames(error)
     return None
 
 
@@ -64,7 +65,8 @@ async def result_of(kind: MessageStruct, index: int, reply: Reply) -> MessageStr
     try:
         state = await reply
     except KafkaError as error:
-        error.__traceback__ = None  # It would grow with each partition that shares the error.
-        return kind.PartitionResult(partition=index, **error_fields(error))
-    state = state._replace(leader_epoch=max(state.leader_epoch, 0))
-    return struct_of(kind, kind.PartitionResult, state, partition=index)
+        return kind.PartitionResult(partition=index, **error_fields(drop_frames(error)))
+    result = struct_of(kind, kind.PartitionResult, state, partition=index)
+    if hasattr(result, "leader_epoch"):
+        result.leader_epoch = max(state.leader_epoch, 0)
+    return result

@@ -67,7 +67,7 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
     def listed(self) -> "Iterator[tuple[str, TransactionMetadata]]":
         """All transactional ids, for a caller that may pause. Raises KafkaError if a partition is being loaded."""
         for runner in list(self._runners.values()):
-            yield from runner.ask(lambda shard, _: list(shard.listed()))
+            yield from runner.shard.listed()
 
     def verify(
         self,

@@ -59,7 +59,7 @@ class FollowedUsers:
     def all(self) -> Mapping[str, Credentials]:
         return self._users.of(self._image())
 
-    async def change(self, user: str, changes: CredentialChanges) -> None:
+    async def change(self, changes: Mapping[str, CredentialChanges]) -> Mapping[str, KafkaError]:
         raise NotControllerError(ONLY_CONTROLLERS)
 
 

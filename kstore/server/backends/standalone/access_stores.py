@@ -7,8 +7,12 @@ from kstore.cluster.access.acl import Acl
 from kstore.cluster.access.records import StoredUsers, acl_record, credential_records, stored_acls, stored_credentials
 from kstore.cluster.access.rules import AccessRules, group_by_pattern
 from kstore.cluster.access.users import CredentialChanges, Credentials
+from kstore.cluster.image import ClusterImage
+from kstore.errors import KafkaError
+from kstore.errors.frames import drop_frames
 from kstore.model import random_uuid
 from kstore.protocol.messages.metadata_records import RemoveAccessControlEntryRecord
+from kstore.protocol.schema import Message
 from kstore.security.scram_credential import ScramCredential
 from kstore.server.access.stores import Failures
 from kstore.server.metadata.catalog import Catalog
@@ -70,6 +74,19 @@ class MetadataUsers:
     def all(self) -> Mapping[str, Credentials]:
         return self._users.of(self._catalog.image)
 
-    async def change(self, user: str, changes: CredentialChanges) -> None:
-        await self._catalog.change(lambda image: credential_records(image, user, changes))
+    async def change(self, changes: Mapping[str, CredentialChanges]) -> Mapping[str, KafkaError]:
+        """All users share one batch, and so one flush."""
+        errors: dict[str, KafkaError] = {}
+
+        def decide(image: ClusterImage) -> list[Message]:
+            records = []
+            for user, own in changes.items():
+                try:
+                    records += credential_records(image, user, own)
+                except KafkaError as error:
+                    errors[user] = drop_frames(error)
+            return records
+
+        await self._catalog.change(decide)
         self._on_changed()
+        return errors

@@ -21,15 +21,16 @@ def elect_alone(
     topics = context.topics.image.topics
     if keys is None:
         keys = [TopicPartition(topic.name, index) for topic in topics.values() for index in topic.partitions]
-    return {key: why_not_elected(context, election_type, key) for key in keys}
+    # Most partitions get this error, so they share it.
+    not_needed = ElectionNotNeededError("the partition already has its only replica as the leader")
+    led = context.replicas.partitions
+    return {key: not_needed if key in led else why_not_elected(context, election_type, key) for key in keys}
 
 
 def why_not_elected(context: Context, election_type: int, key: TopicPartition) -> KafkaError:
-    topic = context.topics.image.topics.get(key.topic)
-    if topic is None or key.partition not in topic.partitions:
+    """For a partition that this broker does not lead."""
+    if context.topics.image.partition(key) is None:
         return UnknownTopicOrPartitionError(f"there is no partition {key}")
-    if key in context.replicas.partitions:
-        return ElectionNotNeededError(f"{key} already has its only replica as the leader")
     if election_type == PREFERRED:
         return PreferredLeaderNotAvailableError(f"the log directory of {key} is offline")
     return EligibleLeadersNotAvailableError(f"the log directory of {key} is offline")

@@ -13,6 +13,7 @@ from kstore.cluster.zk.pipeline import chunks_of, pipelined
 from kstore.cluster.zk.session import ZkSession
 from kstore.cluster.zk.stores import acl_znodes, user_znodes
 from kstore.errors import CorruptMetadataError, KafkaError, RequestTimedOutError
+from kstore.errors.frames import drop_frames
 from kstore.security.scram_credential import ScramCredential
 from kstore.server.access.stores import Failures
 from kstore.server.backends.zookeeper.stores.change_listener import StartTask
@@ -59,7 +60,7 @@ class ZooKeeperAcls(ZnodeMirror[Pattern, frozenset[Acl]]):
             except RequestTimedOutError:
                 raise  # give up, because each further pattern would wait as long
             except KafkaError as error:
-                failures[pattern] = error
+                failures[pattern] = drop_frames(error)
 
         # Many patterns change at once, because each broker lists all notifications whenever there are new ones.
         for patterns in chunks_of(changed, PATTERNS_PER_REFRESH):
@@ -97,10 +98,19 @@ class ZooKeeperUsers(ZnodeMirror[str, Credentials]):
     def all(self) -> Mapping[str, Credentials]:
         return self._users
 
-    async def change(self, user: str, changes: CredentialChanges) -> None:
-        async with zookeeper_call():
-            await self._znodes.change(user, changes)
-        await self.refresh()
+    async def change(self, changes: Mapping[str, CredentialChanges]) -> Mapping[str, KafkaError]:
+        errors: dict[str, KafkaError] = {}
+        users = iter(changes)
+        for user in users:
+            try:
+                async with zookeeper_call():
+                    await self._znodes.change(user, changes[user])
+                await self.refresh()
+            except KafkaError as error:
+                errors[user] = drop_frames(error)
+                if isinstance(error, RequestTimedOutError):
+                    errors |= dict.fromkeys(users, error)  # Each of the other users would wait as long.
+        return errors
 
     async def _all_keys(self) -> Iterable[str]:
         return [*await self._znodes.names(), *self._users]
