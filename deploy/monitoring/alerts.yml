@@ -204,14 +204,14 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value }} groups take memory; remove idle ones with kstore groups delete"
+          summary: "{{ $labels.instance }}: {{ $value }} groups take memory; remove idle ones with kstore groups delete --idle-since"
 
       - alert: ManyCommittedOffsets
         expr: kafka_coordinator_group_groupmetadatamanager_numoffsets > 300000
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value }} committed offsets take memory; remove idle groups with kstore groups delete"
+          summary: "{{ $labels.instance }}: {{ $value }} committed offsets take memory; remove idle groups with kstore groups delete --idle-since"
 
       - alert: ManyProducers
         expr: kafka_server_replicamanager_produceridcount > 200000

@@ -58,9 +58,12 @@ class Call(Generic[Result]):
 
 
 def map_ahead(
-    work: Callable[[Item], Result], items: Iterable[Item], size_of: Callable[[Item], int] = lambda item: 0
+    work: Callable[[Item], Result],
+    items: Iterable[Item],
+    size_of: Callable[[Item], int] = lambda item: 0,
+    ahead_bytes: int | None = None,
 ) -> Iterator[Result]:
-    """Like `map`, but works on the next items meanwhile, until they reach MAX_CALLS or AHEAD_BYTES."""
+    """Like `map`, but works on the next items meanwhile, until they reach MAX_CALLS or `ahead_bytes`."""
     calls: deque[tuple[Call[Result], int]] = deque()
     failure: KstoreError | None = None
 
@@ -75,7 +78,7 @@ def map_ahead(
     try:
         for item in until_failure():
             calls.append((Call(partial(work, item)), size_of(item)))
-            while len(calls) >= MAX_CALLS or sum(size for _, size in calls) >= AHEAD_BYTES:
+            while len(calls) >= MAX_CALLS or sum(size for _, size in calls) >= (ahead_bytes or AHEAD_BYTES):
                 yield calls.popleft()[0].result()
         while calls:
             yield calls.popleft()[0].result()

@@ -21,7 +21,7 @@ from kstore.units import size_text
 
 COLUMNS = (
     Column("POINT", "point", right=True),
-    Column("TIME", "timestamp", text=timestamp_text),
+    Column("TIME", "timestamp_ms", text=timestamp_text),
     Column("SIZE", "bytes", right=True, text=size_text),
     Column("SENT", "sent_bytes", right=True, text=size_text),
 )
@@ -106,7 +106,7 @@ def show_points(options: argparse.Namespace) -> None:
         history = History(options.url, endpoint=options.endpoint, region=options.region)
         sequences = history.require_sequences()
         rows = [
-            {"point": each.sequence, "timestamp": each.time_ms, "bytes": each.size, "sent_bytes": each.sent_bytes}
+            {"point": each.sequence, "timestamp_ms": each.time_ms, "bytes": each.size, "sent_bytes": each.sent_bytes}
             for each in list_points(history, sequences, shows_all=options.all)
         ]
         print_table(COLUMNS, rows, as_json=options.json)

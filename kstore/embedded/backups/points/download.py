@@ -13,6 +13,7 @@ from kstore.embedded.backups.points.history import History
 from kstore.embedded.backups.points.layout import DATA, DamagedObjectError, Extent, State, sequence_of
 from kstore.embedded.backups.points.packer import LARGE_BYTES
 
+AHEAD_BYTES = 96 << 20
 DAMAGED = "damaged (if the source still exists, delete this object and restart the backup, which sends it again)"
 
 
@@ -52,7 +53,8 @@ class Download:
                 if directory is not None or extent not in self._intact:
                     packs[extent.pack].append(Part(extent, name, position))
                 position += extent.size
-        for size in map_ahead(lambda parts: self._read(parts, directory), map(packs.__getitem__, sorted(packs)), _size):
+        ordered = (packs[name] for name in sorted(packs))
+        for size in map_ahead(lambda parts: self._read(parts, directory), ordered, _size, AHEAD_BYTES):
             advance(size)
 
     def _read(self, parts: list[Part], directory: str | None) -> int:

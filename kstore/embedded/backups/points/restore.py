@@ -6,6 +6,7 @@ import shutil
 import stat
 from bisect import bisect_right
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -25,12 +26,15 @@ from kstore.embedded.backups.target import Target
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.process.descriptors import limit_read_files
 from kstore.errors import BackupError, KstoreError
+from kstore.log.dirs.parallel import run_all
 from kstore.log.file_table import ADOPT_FILE, RESTORED_FILE
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.directory import parse_partition_dir_name
 from kstore.times import Time, timestamp_ms_of, timestamp_text
 
 DIRECTORY_MODE, FILE_MODE = 0o750, 0o640
+
+RECOVERY_THREADS = 4
 
 
 class RestoreResult(NamedTuple):
@@ -140,8 +144,11 @@ def _complete(state: State, directory: str) -> None:
         if needs_adoption(image):
             Path(directory, ADOPT_FILE).touch()
     indexing = Indexing(directory)
-    for key, entry in logs.items():
-        indexing.recover(key, entry.start_offset, entry.clean_offset, is_tiered=key.topic in tiered)
+    calls = [
+        partial(indexing.recover, key, entry.start_offset, entry.clean_offset, is_tiered=key.topic in tiered)
+        for key, entry in logs.items()
+    ]
+    run_all(calls, RECOVERY_THREADS, "indexed")
     indexing.write_checkpoints()
     for key, entry in logs.items():
         forget_lost_records(directory, key, entry.recoveries)
