@@ -93,7 +93,7 @@ class Listeners:
         self.is_refusing = False
         # API key -> histogram of the response times.
         self.durations = [Durations() for _ in range(HIGHEST_API_KEY + 1)]
-        self.unsent_responses = UnsentResponses(config.queued_max_request_bytes, loop.time)
+        self.unsent_responses = UnsentResponses(config.queued_max_request_bytes, loop)
         self._budget = MemoryBudget(config.queued_max_request_bytes)
         self._idle_ms: dict[Connection, int] = {}
         # Connection -> (requests dispatched, ms that its next request has been incomplete while others waited for
@@ -368,7 +368,7 @@ class Listeners:
             max_frame=self.config.socket_request_max_bytes,
             durations=self.durations,
             tls=tls,
-            on_unsent=self.unsent_responses.on_change,
+            on_unsent=None if is_reserved_for_brokers(self.config, listener) else self.unsent_responses,
         )
         self.connections[connection] = None
         return connection

@@ -1,47 +1,121 @@
 """Limits the memory of the responses that clients have not read yet, for all connections together.
 
-A response exists before its size is known, so the limit is kept by closing connections. The connection that holds most
-is not counted, because a response of any size must be able to reach its client.
+A response exists before its size is known, so requests that have begun may exceed the limit. While it is exceeded:
+
+- further requests wait, except those that `NEVER_DELAYED` lists;
+- connections that have sent nothing for `STALL_S` are closed. A client that reads is never closed.
+
+The connection that holds most is not counted, because a response of any size must be able to reach its client. The
+connections of other brokers are outside the limit (`Connection.leave_unsent_limit`).
 """
 
-from collections.abc import Callable
+import asyncio
+from itertools import islice
 from typing import NamedTuple
 
-from kstore._native.network.connection import Connection
+from kstore._native.network.connection import Connection, UnsentLimit
+from kstore.protocol.api_keys import Api
+from kstore.server.apis import CLUSTER_APIS
 
 MIN_LIMIT_BYTES = 64 * 1024 * 1024
+STALL_S = 2.0
+# The time between two checks, while the limit is exceeded or requests wait.
+CHECK_S = 0.01
+# Waiting requests continue in portions, because their responses may be built later, and all at once.
+RESUMED_AT_ONCE = 16
+# Their responses are small, and a delay would stop producers, or end the sessions of members and brokers.
+NEVER_DELAYED = frozenset(
+    (
+        Api.PRODUCE,
+        Api.API_VERSIONS,
+        Api.SASL_HANDSHAKE,
+        Api.SASL_AUTHENTICATE,
+        Api.HEARTBEAT,
+        Api.CONSUMER_GROUP_HEARTBEAT,
+        Api.SHARE_GROUP_HEARTBEAT,
+        Api.STREAMS_GROUP_HEARTBEAT,
+        Api.SHARE_ACKNOWLEDGE,
+        Api.OFFSET_COMMIT,
+        Api.INIT_PRODUCER_ID,
+        Api.ADD_PARTITIONS_TO_TXN,
+        Api.ADD_OFFSETS_TO_TXN,
+        Api.TXN_OFFSET_COMMIT,
+        Api.END_TXN,
+        Api.WRITE_TXN_MARKERS,
+        *CLUSTER_APIS,
+    )
+)
 
 
 class Backlog(NamedTuple):
     size: int
+    # The connection has been at `sent_bytes` since `since_s`.
+    sent_bytes: int
     since_s: float
 
 
-class UnsentResponses:
-    def __init__(self, queued_max_request_bytes: int, time_s: Callable[[], float]) -> None:
+class UnsentResponses(UnsentLimit):
+    def __init__(self, queued_max_request_bytes: int, loop: asyncio.AbstractEventLoop) -> None:
         self.limit = max(MIN_LIMIT_BYTES, queued_max_request_bytes // 2)
         self.size = 0
-        self._time_s = time_s
+        self._loop = loop
         self._backlogs: dict[Connection, Backlog] = {}
+        # The connections whose next request waits, oldest first.
+        self._delayed: dict[Connection, None] = {}
+        self._timer: asyncio.TimerHandle | None = None
 
     def on_change(self, connection: Connection, size: int) -> None:
         """Notes that the connection now holds `size` bytes. A closed connection reports 0."""
         old = self._backlogs.pop(connection, None)
-        growth = size - (0 if old is None else old.size)
-        self.size += growth
+        self.size += size - (0 if old is None else old.size)
         if size:
-            self._backlogs[connection] = Backlog(size, self._time_s())
-        while growth > 0 and self._is_over_limit():
-            self._close_slowest()
+            since_s = old.since_s if old is not None and old.sent_bytes == connection.sent_bytes else self._loop.time()
+            self._backlogs[connection] = Backlog(size, connection.sent_bytes, since_s)
+        was_exceeded, self.is_exceeded = self.is_exceeded, self._is_over_limit()
+        if self.is_exceeded:
+            self._schedule_check()
+        elif was_exceeded:
+            self._resume_some()
+
+    def delay_request(self, connection: Connection, api_key: int) -> None:
+        if api_key not in NEVER_DELAYED:
+            connection.hold()
+            self._delayed[connection] = None
 
     def _is_over_limit(self) -> bool:
         return self.size > self.limit and self.size - max(each.size for each in self._backlogs.values()) > self.limit
 
-    def _close_slowest(self) -> None:
-        """Closes the connection that has held the most memory for the longest time."""
-        now_s = self._time_s()
-        connection, backlog = max(self._backlogs.items(), key=lambda item: item[1].size * (now_s - item[1].since_s))
-        connection.close(
-            f"it has not read {backlog.size} bytes of responses, and all unsent responses exceed {self.limit} bytes;"
-            " a larger queued.max.request.bytes raises that limit"
-        )
+    def _schedule_check(self) -> None:
+        if self._timer is None:
+            self._timer = self._loop.call_later(CHECK_S, self._check)
+
+    def _check(self) -> None:
+        self._timer = None
+        if not self.is_exceeded and not self._delayed:
+            return
+        self._schedule_check()
+        if self.is_exceeded:
+            self._close_stalled()
+        else:
+            self._resume_some()
+
+    def _resume_some(self) -> None:
+        for connection in list(islice(self._delayed, RESUMED_AT_ONCE)):
+            del self._delayed[connection]
+            connection.end_hold()
+
+    def _close_stalled(self) -> None:
+        """Closes all of them, because each would otherwise delay the other clients again."""
+        now_s = self._loop.time()
+        stalled: dict[Connection, int] = {}
+        for connection, backlog in self._backlogs.items():
+            if connection.sent_bytes != backlog.sent_bytes:
+                self._backlogs[connection] = Backlog(backlog.size, connection.sent_bytes, now_s)
+            elif now_s - backlog.since_s >= STALL_S:
+                stalled[connection] = backlog.size
+        for connection, size in stalled.items():
+            self.on_change(connection, 0)  # first, because `close` may fail before it reports
+            connection.close(
+                f"it has not read {size} bytes of responses for {STALL_S:g} s, and all unsent responses exceed"
+                f" {self.limit} bytes; a larger queued.max.request.bytes raises that limit"
+            )
