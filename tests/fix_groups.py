@@ -10,7 +10,6 @@ unless a test holds them or lets them fail.
 from collections.abc import Sequence
 from typing import Any
 
-from kstore.coordinator.group.cleanup import DeletedTopics
 from kstore.coordinator.group.config import GroupConfig, Timing
 from kstore.coordinator.group.decision_context import Metadata
 from kstore.coordinator.group.records import OffsetAndMetadata, offset_records
@@ -281,11 +280,10 @@ class Coordinator:
         return ticket
 
     def on_topics_deleted(self, *topics: str) -> None:
-        deleted = DeletedTopics(
-            topics, self.now_ms + self.shard.wall_offset_ms, list(reversed(self.shard.state.groups))
-        )
+        deleted = self.shard.begin_topic_deletion(topics, self.now_ms + self.shard.wall_offset_ms)
         while deleted.unvisited_groups:
             self.apply(self.shard.delete_topic_offsets(None, deleted, self.now_ms))
+        self.shard.end_topic_deletion(deleted)
 
     def state(self, group_id: str = "g") -> str:
         return self.shard.describe_group(group_id).state

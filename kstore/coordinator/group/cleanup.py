@@ -4,16 +4,15 @@
   append fails.
 - A group is Dead while its tombstone is written. If the append fails, the group returns to its old state.
 - The tombstones of a large group are written in several batches. The last one has the tombstone of the group.
-- A coordinator may miss the deletion of a topic. Such offsets get their tombstones when a new topic has the name: at
-  the next load or expiry check.
+- A coordinator may miss the deletion of a topic, or stop in the middle of it. Offsets with the id of that topic get
+  their tombstones at the next expiry check, or already at the load if a new topic has the name.
 - An expiry check and the deletion of a topic run in steps, and each visits a bounded number of groups and offsets.
 
 (GroupMetadataManager.cleanupGroupMetadata; GroupCoordinator.handleDeleteGroups, handleDeleteOffsets; KIP-229, KIP-496.)
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import chain
-from typing import NamedTuple
 
 from kstore.coordinator.group.classic.group import ClassicGroup
 from kstore.coordinator.group.decision_context import EXPIRY, DecisionContext, GroupWrite, commit_append_error
@@ -22,7 +21,7 @@ from kstore.coordinator.group.offsets import PartitionKey
 from kstore.coordinator.group.records import offset_tombstone
 from kstore.coordinator.group.results import ErrorCodes
 from kstore.coordinator.group.share.group import ShareGroup
-from kstore.coordinator.group.topics import Topics
+from kstore.coordinator.group.topics import DeletedTopics, Topics
 from kstore.coordinator.writes import Record, Ticket
 from kstore.errors import (
     NONE,
@@ -190,7 +189,7 @@ def run_expiry_step(context: DecisionContext) -> None:
         if group is not None:
             budget -= 1 + len(group.offsets)
             with isolated("expiry of %r", group):
-                delete_replaced_offsets(group, context)
+                delete_offsets_of_gone_topics(group, context)
                 expire(group, context, context.wall_ms)
     if state.expiry_queue:
         context.timers.set((EXPIRY,), context.monotonic_ms + 1)
@@ -281,21 +280,13 @@ def delete_offsets(group: Group, partitions: Sequence[PartitionKey], context: De
     deletion.maybe_respond(context)
 
 
-class DeletedTopics(NamedTuple):
-    """The work that is left after a deletion of topics."""
-
-    names: Collection[str]
-    wall_ms: int
-    unvisited_groups: list[str]
-
-
 def delete_topic_offsets(deleted: DeletedTopics, context: DecisionContext, ticket: Ticket | None) -> None:
     """Deletes offsets of deleted topics, because a new topic with the same name must not get them.
 
     That topic may exist already, and have offsets of its own. One call visits some of the groups, and responds when
-    their tombstones are written.
+    their tombstones are written. The response has one error code for all of them.
     """
-    existing, deletion = context.state.metadata.topics(), Deletion(ticket, [])
+    existing, deletion = context.state.metadata.topics(), Deletion(ticket, [NONE])
     budget = OFFSETS_PER_DELETION_STEP
     while deleted.unvisited_groups and budget > 0:
         group = context.state.groups.get(deleted.unvisited_groups.pop())
@@ -303,7 +294,7 @@ def delete_topic_offsets(deleted: DeletedTopics, context: DecisionContext, ticke
         if group is not None and not group.is_dead and (partitions := group.offsets.partitions_of(deleted.names)):
             budget -= len(partitions)
             unused = _without_new_offsets(group, partitions, existing, deleted.wall_ms)
-            write_tombstones(group, unused, context, deletion=deletion)
+            write_tombstones(group, unused, context, deletion=deletion, indexes=[0])
     deletion.maybe_respond(context)
 
 
@@ -330,6 +321,17 @@ def _without_new_offsets(
 
 def delete_replaced_offsets(group: Group, context: DecisionContext) -> None:
     """OffsetFetch hides these offsets already. They need tombstones too, because Kafka 3.9 ignores topic ids."""
-    partitions = group.offsets.replaced(context.state.metadata.topics())
+    existing = context.state.metadata.topics()
+    partitions = [(topic, index) for topic, index in group.offsets.gone(existing) if topic in existing.by_name]
     if partitions and group.tombstone_write is None:
+        write_tombstones(group, partitions, context, deletion=Deletion(None, []))
+
+
+def delete_offsets_of_gone_topics(group: Group, context: DecisionContext) -> None:
+    """Like `delete_replaced_offsets`, even if no topic has the name.
+
+    The load has waited for current metadata, which contains at least the offsets topic. Empty metadata proves nothing.
+    """
+    existing = context.state.metadata.topics()
+    if existing.by_name and group.tombstone_write is None and (partitions := group.offsets.gone(existing)):
         write_tombstones(group, partitions, context, deletion=Deletion(None, []))

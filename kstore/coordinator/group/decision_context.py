@@ -12,7 +12,7 @@ from kstore.coordinator.group.group import Group
 from kstore.coordinator.group.newer_groups import NewerGroup
 from kstore.coordinator.group.records import group_key
 from kstore.coordinator.group.results import NO_DECISION, SHARE, Decision, Response, Result
-from kstore.coordinator.group.topics import NO_TOPICS, Topics
+from kstore.coordinator.group.topics import NO_TOPICS, DeletedTopics, Topics
 from kstore.coordinator.timers import Timers
 from kstore.coordinator.writes import ProducerEpoch, Record, Ticket, Write, coordinator_error
 from kstore.errors import (
@@ -66,6 +66,7 @@ class ShardState:
         "open_transactions",
         "stopped_streams_groups",
         "timers",
+        "topic_deletions",
         "wall_offset_ms",
     )
 
@@ -79,6 +80,7 @@ class ShardState:
         self.last_changes: dict[str, ShardWrite] = {}  # group id -> its last write in flight that can be undone
         self.open_transactions: dict[int, set[str]] = {}  # producer id -> groups with offsets in its transaction
         self.expiry_queue: list[str] = []  # groups that the current expiry check has not visited yet
+        self.topic_deletions: list[DeletedTopics] = []  # those whose tombstones are not all committed yet
         self.wall_offset_ms = 0
         self.completed_rebalances = 0
         self.consumer_rebalances = 0

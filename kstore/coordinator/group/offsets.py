@@ -13,7 +13,8 @@ from collections.abc import Callable, Collection, Iterator
 
 from kstore._native.groups.offsets import Entry, GroupOffsetsCore
 from kstore.coordinator.group.records import NO_EXPIRY, OffsetAndMetadata
-from kstore.coordinator.group.topics import Topics
+from kstore.coordinator.group.topics import DeletedTopics, Topics
+from kstore.model import ZERO_UUID
 
 PartitionKey = tuple[str, int]  # topic and partition
 
@@ -49,13 +50,29 @@ class GroupOffsets(GroupOffsetsCore):
         """The partitions with an uncommitted offset (KIP-447)."""
         return {(topic, partition) for topic, partition, _ in self.uncommitted()}
 
-    def replaced(self, existing: Topics) -> list[PartitionKey]:
-        """Partitions whose only offset belongs to an earlier topic of the same name as an existing one."""
+    def without(self, deleted: DeletedTopics) -> "GroupOffsets":
+        """The offsets for OffsetFetch during a deletion. Those without a topic id are left out if they are older."""
+        if self.committed.keys().isdisjoint(deleted.names):
+            return self
+        visible = GroupOffsets()
+        visible.pending.update(self.pending)
+        visible.transactional.update(self.transactional)
+        for topic, partitions in self.committed.items():
+            visible.committed[topic] = partitions
+            if topic in deleted.names:
+                visible.committed[topic] = {
+                    partition: offset
+                    for partition, offset in partitions.items()
+                    if offset.topic_id != ZERO_UUID or offset.commit_timestamp_ms > deleted.wall_ms
+                }
+        return visible
+
+    def gone(self, existing: Topics) -> list[PartitionKey]:
+        """Partitions whose only offset has the id of a topic that does not exist."""
         unstable = self.unstable()
         return [
             (topic, partition)
             for topic, partitions in self.committed.items()
-            if topic in existing.by_name
             for partition, offset in partitions.items()
             if existing.is_gone(offset.topic_id) and (topic, partition) not in unstable
         ]

@@ -52,6 +52,7 @@ from kstore.coordinator.group.results import (
 )
 from kstore.coordinator.group.share.group import ShareGroup, find_share_group
 from kstore.coordinator.group.state import COMPLETING_REBALANCE, DEAD, STABLE
+from kstore.coordinator.group.topics import DeletedTopics
 from kstore.coordinator.timers import Key
 from kstore.coordinator.writes import Marker, Ticket, Write, is_any_too_long, is_too_long
 from kstore.errors import (
@@ -441,6 +442,9 @@ class GroupShard:
         if type(group) is ConsumerGroup:
             offset_checks.check_fetch(group, member_id, member_epoch)
         offsets = None if group is None or group.is_dead else group.offsets
+        if offsets is not None:
+            for deleted in self.state.topic_deletions:
+                offsets = offsets.without(deleted)
         return committing.fetch(offsets, topics, self.state.metadata.topics(), require_stable=require_stable)
 
     def delete_offsets(
@@ -457,9 +461,16 @@ class GroupShard:
             context.respond(ticket, error)
         return self._decision(context)
 
-    def delete_topic_offsets(
-        self, ticket: Ticket | None, deleted: cleanup.DeletedTopics, monotonic_ms: int
-    ) -> Decision:
+    def begin_topic_deletion(self, names: Collection[str], wall_ms: int) -> DeletedTopics:
+        """OffsetFetch hides the offsets of these topics until `end_topic_deletion`."""
+        deleted = DeletedTopics(frozenset(names), wall_ms, list(reversed(self.state.groups)))
+        self.state.topic_deletions.append(deleted)
+        return deleted
+
+    def end_topic_deletion(self, deleted: DeletedTopics) -> None:
+        self.state.topic_deletions = [each for each in self.state.topic_deletions if each is not deleted]
+
+    def delete_topic_offsets(self, ticket: Ticket | None, deleted: DeletedTopics, monotonic_ms: int) -> Decision:
         context = DecisionContext(self.state, monotonic_ms)
         cleanup.delete_topic_offsets(deleted, context, ticket)
         return self._decision(context)

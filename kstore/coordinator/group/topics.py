@@ -1,6 +1,6 @@
 """The topics of the cluster, as far as groups need them to assign partitions and to check offsets."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 
 from kstore.model import ZERO_UUID
@@ -35,6 +35,14 @@ class Topics:
 
 
 NO_TOPICS = Topics({})
+
+
+class DeletedTopics(NamedTuple):
+    """The work that is left after a deletion of topics."""
+
+    names: Collection[str]
+    wall_ms: int
+    unvisited_groups: list[str]
 
 
 def by_topic(partitions: Iterable[PartitionId]) -> dict[bytes, list[int]]:

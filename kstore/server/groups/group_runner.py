@@ -4,13 +4,14 @@ A shard takes an offset with an unknown topic id for that of a deleted topic. So
 the election of this coordinator, and with it each topic that an earlier coordinator knew.
 """
 
+from asyncio.tasks import sleep
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
-from kstore.coordinator.group.cleanup import DeletedTopics
 from kstore.coordinator.group.config import GroupConfig
 from kstore.coordinator.group.decision_context import Metadata
 from kstore.coordinator.group.shard import GroupShard
+from kstore.coordinator.group.topics import DeletedTopics
 from kstore.errors import KafkaError
 from kstore.errors.frames import drop_frames
 from kstore.model import TopicPartition
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
 
 MINUTE_MS = 60 * 1000
+# The pause before the tombstones of a deleted topic are written again, after an append has failed.
+DELETION_RETRY_S = 5.0
 
 
 def group_config(config: "ServerConfig") -> GroupConfig:
@@ -80,23 +83,31 @@ class GroupRunner(ShardRunner[GroupShard]):
         if not self.shard.is_loaded:
             self.deleted_topics += names
             return
-        deleted = DeletedTopics(frozenset(names), self._context.clock.now_ms(), list(reversed(self.shard.state.groups)))
-        self._delete_some_offsets(deleted, None)
-        if deleted.unvisited_groups:
-            self._context.start_task(self._delete_other_offsets(deleted))
+        if self.shard.state.groups:
+            deleted = self.shard.begin_topic_deletion(names, self._context.clock.now_ms())
+            self._context.start_task(self._finish_deletion(deleted, self._delete_some_offsets(deleted)))
 
-    def _delete_some_offsets(self, deleted: DeletedTopics, written: Reply | None) -> None:
+    def _delete_some_offsets(self, deleted: DeletedTopics) -> Reply:
+        written = Reply()
         self.decide(lambda shard, monotonic_ms: shard.delete_topic_offsets(written, deleted, monotonic_ms))
+        return written
 
-    async def _delete_other_offsets(self, deleted: DeletedTopics) -> None:
+    async def _finish_deletion(self, deleted: DeletedTopics, written: Reply) -> None:
         """Each step waits for its tombstones, so that a slow disk does not leave all of them in memory."""
-        while deleted.unvisited_groups:
+        while True:
+            try:
+                error_codes = await written
+            except KafkaError as error:  # The shard was unloaded.
+                drop_frames(error)
+                return
+            if any(error_codes):
+                await sleep(DELETION_RETRY_S)
+                deleted.unvisited_groups[:] = reversed(self.shard.state.groups)
+            if not deleted.unvisited_groups:
+                self.shard.end_topic_deletion(deleted)
+                return
             await next_slice()
             if self.is_gone:
                 return
-            self._delete_some_offsets(deleted, written := Reply())
+            written = self._delete_some_offsets(deleted)
             self._context.effects.end_turn()
-            try:
-                await written
-            except KafkaError as error:  # The shard was unloaded.
-                drop_frames(error)

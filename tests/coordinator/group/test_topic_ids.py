@@ -77,3 +77,32 @@ def test_late_deletion_leaves_the_offsets_of_the_new_topic(coordinator, is_in_fl
     coordinator.on_topics_deleted("t")
     coordinator.commit_held_writes()
     assert (coordinator.committed("t", 0), coordinator.committed("t", 1)) == (7, -1)
+
+
+def test_unfinished_deletion_hides_only_older_offsets_without_an_id(coordinator):
+    commit(coordinator, 0, 60, ZERO_UUID)
+    deleted = coordinator.shard.begin_topic_deletion(["t"], coordinator.now_ms + coordinator.shard.wall_offset_ms)
+    set_topic(coordinator, NEW)
+    assert (coordinator.committed("t", 0), coordinator.shard.fetch_offsets("g", None)) == (-1, [])
+    coordinator.advance(1)
+    commit(coordinator, 1, 7, ZERO_UUID)
+    assert (coordinator.committed("t", 0), coordinator.committed("t", 1)) == (-1, 7)
+    coordinator.apply(coordinator.shard.delete_topic_offsets(None, deleted, coordinator.now_ms))
+    coordinator.restart()
+    assert (coordinator.committed("t", 0), coordinator.committed("t", 1)) == (-1, 7)
+
+
+def test_expiry_check_finishes_an_interrupted_deletion(coordinator):
+    coordinator.commit([OffsetToCommit("kept", 0, 8, topic_id=NEW)])
+    coordinator.metadata._topics = Topics({"kept": Topic(NEW, 1)})
+    coordinator.shard.begin_topic_deletion(["t"], coordinator.now_ms + coordinator.shard.wall_offset_ms)
+    coordinator.restart()
+    coordinator.advance(coordinator.config.offsets_retention_check_interval_ms)
+    assert (coordinator.batches(), coordinator.committed("kept", 0)) == (["1", "1", "1x"], 8)
+
+
+def test_expiry_check_deletes_nothing_while_the_metadata_is_empty(coordinator):
+    set_topic(coordinator, None)
+    coordinator.advance(coordinator.config.offsets_retention_check_interval_ms)
+    set_topic(coordinator, OLD)
+    assert coordinator.committed("t", 0) == 50

@@ -3,9 +3,11 @@
 import pytest
 
 from kstore.coordinator.group import cleanup
+from kstore.errors import NotEnoughReplicasError
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.server.app import App
 from kstore.server.config.server_config import ServerConfig
+from kstore.server.groups import group_runner
 from kstore.server.groups.group_runner import GroupRunner
 from kstore.testing.znodes.memory_client import MemoryClient
 from kstore.testing.znodes.tree import ZnodeTree
@@ -88,3 +90,24 @@ def test_offsets_of_a_deleted_topic_go_in_steps(start_broker, monkeypatch):
 
     broker.wait_for(lambda app: topics_of_groups(app) == [["kept"]] * 4)
     assert len(steps) == 4
+
+
+def test_offset_without_an_id_stays_hidden_until_its_tombstone_is_written(start_broker, monkeypatch):
+    monkeypatch.setattr(group_runner, "DELETION_RETRY_S", 0.01)
+    broker = start_broker(overrides={"offsets.topic.num.partitions": "1"})
+    client = broker.connect()
+    client.create_topic("orders")
+    member = Member(client, "g", version=4)
+    member.find()
+    assert member.commit({KEY: 7}, retention_time_ms=600_000) == {KEY: NONE}
+    shard = broker.call(lambda app: app.context.groups.runner_at(0).shard)
+
+    def fail(_group, _partitions, _context, *, deletion, indexes):
+        deletion.codes[0] = NotEnoughReplicasError.code
+
+    with monkeypatch.context() as failing:
+        failing.setattr(cleanup, "write_tombstones", fail)
+        client.ask(DeleteTopicsRequest(topic_names=["orders"]), 5)
+        client.create_topic("orders")
+        assert (member.fetch(KEY)[1][KEY][0], shard.offset_count) == (-1, 1)
+    broker.wait_for(lambda _: shard.offset_count == 0 and not shard.state.topic_deletions)
