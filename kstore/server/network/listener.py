@@ -53,7 +53,7 @@ SWEEP_MS = 1000
 # How long an incomplete request may hold the last of the request memory without receiving a byte.
 STALL_MS = 10_000
 # The same for any incomplete request, if others wait for its memory and only its client is to blame.
-AWAITED_STALL_MS = 1000
+AWAITED_STALL_MS = 2000
 # Time limit for receiving a whole frame while other connections wait for request memory.
 LONGEST_FRAME_MS = 30_000
 

@@ -172,9 +172,15 @@ def test_silent_clients_lose_the_memory_that_others_wait_for(start_broker):
         broker.wait_for(lambda app, number=number: app.listeners.request_memory > number * 240_000)
     client.send(produce_request({("t", 0): batch(bytes(50_000))}, acks=1), 9)
     broker.wait_for(lambda app: app.listeners._budget.is_contended or len(app.listeners.connections) < 4)
-    sweep(broker, 2)
+    sweep(broker, 3)
     assert broker.call(lambda app: len(app.listeners.connections)) < 4
     assert client.receive().responses[0].partition_responses[0].base_offset == 0
+
+
+def test_half_a_request_may_be_silent_for_less_than_two_seconds():
+    budget = SimpleNamespace(is_awaited=lambda _buffer: True)
+    listeners, connection = SimpleNamespace(_budget=budget), SimpleNamespace(buffer=None, is_waited_for=False)
+    assert [listener.Listeners._holds_up_others(listeners, connection, ms) for ms in (1000, 2000)] == [False, True]
 
 
 def test_connections_are_shut_down_without_a_turn_of_the_loop(start_broker):
