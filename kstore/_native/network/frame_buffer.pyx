@@ -85,8 +85,13 @@ cdef class FrameBuffer(BudgetedBuffer):
         if self.end < self.capacity and not (self.was_filled and self.capacity < READ_AHEAD):
             return True
         self.was_filled = False
-        # Reading ahead is optional, so a refusal matters only if no room is left.
-        return self.resize(self.grown_capacity()) or self.end < self.capacity
+        # Reading ahead is optional, so a refusal by the budget or the system matters only if no room is left.
+        try:
+            return self.resize(self.grown_capacity()) or self.end < self.capacity
+        except MemoryError:
+            if self.end == self.capacity:
+                raise
+            return True
 
     cdef int wait_for_memory(self, object on_memory) except -1:
         """After `make_room` has failed, calls `on_memory` when it is worth another try."""
@@ -140,9 +145,10 @@ cdef class FrameBuffer(BudgetedBuffer):
     cdef bint resize(self, Py_ssize_t capacity) except -1:
         """Moves the content to a new bytearray of `capacity` bytes. False if the budget is exhausted.
 
-        After a MemoryError the content is lost.
+        After a MemoryError the buffer is unchanged.
         """
         cdef Py_ssize_t held = self.end - self.start
+        cdef Pool pool
         if capacity < held:
             raise AssertionError(f"{held} received bytes do not fit into a buffer of {capacity} bytes")
         if not self.budget.change(self, self.capacity, capacity):
@@ -150,8 +156,10 @@ cdef class FrameBuffer(BudgetedBuffer):
         try:
             data = bytearray(capacity) if capacity else None
         except MemoryError:
+            # The old buffer counts again, even if its pool is exhausted.
+            pool = self.budget.pool_of(self.capacity)
+            pool.used += counted(self.capacity)
             self.budget.change(self, capacity, 0)
-            self.data, self.capacity, self.start, self.end = None, 0, 0, 0
             raise
         if held:
             memcpy(PyByteArray_AS_STRING(data), self.first_byte(), held)

@@ -596,6 +596,22 @@ def test_lack_of_memory_in_a_handler_closes_the_connection():
     client.close()
 
 
+def test_lack_of_memory_for_reading_ahead_keeps_the_connection(connect):
+    allocator = pytest.importorskip("_testcapi")
+    budget = MemoryBudget(1 << 24)
+    client = connect(budget=budget)
+    body = bytes(8 * 1024 - len(frame(1)))  # A request that fills the first buffer makes the next read grow it.
+    assert client.send(frame(1, body)) + client.receive() == answer(1, body)
+    client.send(frame(2))
+    on_readable = client.connection.on_readable
+    allocator.set_nomemory(0, 1)
+    try:
+        on_readable()
+    finally:
+        allocator.remove_mem_hooks()
+    assert (client.receive(), client.closed, budget.used) == (answer(2), [], 0)
+
+
 def test_half_of_the_budget_is_kept_for_frames_that_are_not_large():
     budget = MemoryBudget(16 << 20)
     holders = [hold_half_a_frame(budget, 30 << 20) for _ in range(4)]
