@@ -70,6 +70,12 @@ cdef class TurnTaker:
         return self.cost.last_api_key
 
 
+cdef int close_failed(object connection, object error) except -1:
+    """A response may be lost, and the client would wait for it for ever."""
+    connection.close(f"internal error: {error!r}")
+    return 0
+
+
 @cython.final
 cdef class TurnScheduler:
     """Runs the turns of all connections of one event loop."""
@@ -174,7 +180,11 @@ cdef class TurnScheduler:
                 if now > deadline and connection.has_much_to_send():
                     self.enqueue(connection, is_late=True)
                     continue
-                connection.send_deferred_responses()
+                try:
+                    connection.send_deferred_responses()
+                except Exception as error:
+                    close_failed(connection, error)
+                    raise
                 began, now = now, now_ns()
                 connection.cost.spent_ns += now - began
         finally:
@@ -290,7 +300,11 @@ cdef class TurnScheduler:
     cdef int give_turn(self, Py_ssize_t index) except -1:
         cdef TurnTaker connection = <TurnTaker>take(self.waiting, index)
         connection.waits_for_turn = False
-        return connection.take_queued_turn()
+        try:
+            return connection.take_queued_turn()
+        except Exception as error:
+            close_failed(connection, error)
+            raise
 
     cdef int check_invariants(self, TurnTaker connection) except -1:
         """See `Connection.check_invariants`."""

@@ -149,3 +149,25 @@ def test_turn_that_fails_does_not_keep_others_from_their_responses(broker):
     broker.run_once()
     assert broker.errors == ["cannot end the turn"]
     assert [client.recv(100) for client in waiting] == [answer(WAITS)] * 3
+
+
+def test_connection_whose_queued_turn_fails_is_closed(broker):
+    def dispatch(request):
+        if request.correlation_id != WAITS:
+            raise RuntimeError("broken")
+        request.connection.mute()
+
+    broker.dispatch = dispatch
+    broker.connect().send(frame(WAITS) + frame(COMPLETES_OTHERS))
+    connection = broker.connections[0]
+    connection.on_readable()
+    connection.unmute()
+    broker.run_once()
+    assert (connection.closed, broker.errors) == (True, ["broken"])
+
+
+def test_connection_whose_deferred_response_fails_is_closed(broker):
+    broker.connect_waiting()
+    broker.waiting.pop().complete([object()])
+    broker.run_once()
+    assert (broker.connections[0].closed, len(broker.errors)) == (True, 1)
