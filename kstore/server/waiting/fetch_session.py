@@ -27,9 +27,21 @@ class FetchSessionCache(FetchSessionCacheCore):
         # The room for partitions at the last sweep, less the sessions that were added since. Consumers without a
         # session ask with every fetch, so it is not counted again for each.
         self._partitions_left = MAX_CONSUMER_PARTITIONS
+        # The large sessions without an id that connections keep for their next full fetch, with their counted sizes.
+        self._kept: dict[FetchSession, int] = {}
+
+    def keep_or_close(self, session: FetchSession) -> None:
+        """Counts the large session of a consumer's full fetch that has ended, or closes it if there is no room."""
+        self._partitions_left += self._kept.pop(session, 0)
+        if session.size > self._partitions_left:
+            session.close()
+            return
+        self._kept[session] = session.size
+        self._partitions_left -= session.size
 
     def add(self, session: FetchSession, monotonic_ms: int) -> None:
         """Gives the session of a full fetch an id, if there is room for it."""
+        self._partitions_left += self._kept.pop(session, 0)
         if session.is_follower:
             self._close_older_than(session, monotonic_ms)
         if not session.size or not self._make_room(session.size, session.is_follower, monotonic_ms):
@@ -62,6 +74,10 @@ class FetchSessionCache(FetchSessionCacheCore):
             largest = consumers.pop()
             self._partitions_left += largest.size
             self.close(largest.id)
+        kept, self._kept = self._kept, {}
+        for session in kept:
+            if session.size:  # A closed session has no partitions.
+                self.keep_or_close(session)
 
     def _close_stale(self, monotonic_ms: int) -> None:
         while self.sessions and monotonic_ms - (oldest := next(iter(self.sessions.values()))).used_ms > EVICTION_MS:

@@ -10,6 +10,7 @@ from kstore.errors import (
 from kstore.protocol.messages.fetch import FetchRequest
 from kstore.server.waiting import fetch_session
 from kstore.server.waiting.fetch_session import EVICTION_MS, FOLLOWER_SESSION_TIMEOUT_MS, FetchSessionCache
+from tests.fix_broker import fetch_request
 
 ID = b"t" * 16
 CONSUMER = (-1, -1)
@@ -257,3 +258,30 @@ def test_session_that_grows_beyond_the_limit_of_partitions_is_closed(monkeypatch
     open_fetch(cache, session_id=growing, epoch=1, topics=[asked(1, 2, 3, 4)])
     cache.sweep(0)
     assert list(cache.sessions) == [small]
+
+
+def test_connections_keep_sessions_without_an_id_only_within_the_limit(start_broker, monkeypatch):
+    monkeypatch.setattr(fetch_session, "MAX_CONSUMER_PARTITIONS", 100)
+    sessions, keep_or_close = [], FetchSessionCache.keep_or_close
+    monkeypatch.setattr(
+        FetchSessionCache, "keep_or_close", lambda cache, each: sessions.append(each) or keep_or_close(cache, each)
+    )
+    broker = start_broker()
+    clients = [broker.connect() for _ in range(4)]
+    clients[0].create_topic("t", 40)
+    request = fetch_request({("t", index): 0 for index in range(40)}, session_epoch=FINAL_EPOCH)
+    for client in clients * 2:
+        assert len(client.ask(request, 12).responses[0].partitions) == 40
+    assert broker.call(lambda _: sum(each.size for each in set(sessions))) == 80
+
+
+def test_closed_session_without_an_id_leaves_its_room(monkeypatch):
+    monkeypatch.setattr(fetch_session, "MAX_CONSUMER_PARTITIONS", 5)
+    cache = FetchSessionCache(10)
+    kept = open_fetch(cache, epoch=FINAL_EPOCH, topics=[asked(0, 1, 2)])
+    cache.keep_or_close(kept)
+    cache.sweep(0)
+    assert found(cache, asked(0, 1, 2)) == NO_SESSION
+    kept.close()
+    cache.sweep(0)
+    assert found(cache, asked(0, 1, 2)) != NO_SESSION
