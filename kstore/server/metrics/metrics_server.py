@@ -45,7 +45,7 @@ FRESH_S = 1.0
 # The higher levels take longer than gathering the page.
 GZIP_LEVEL = 1
 GZIP_WINDOW_BITS = 31  # with a gzip header
-# A page above this size is not cached, and only one client at a time gets one.
+# A page above this size is cached only while it is being sent. Other scrapes then share it, which takes no memory.
 LARGE_PAGE_BYTES = 4 * 1024 * 1024
 SENT_BYTES = 32 * 1024
 
@@ -155,6 +155,7 @@ class MetricsServer:
         self._gathering = threading.Lock()
         self._gathered: list[Metric] = []
         self._gathered_at = float("-inf")
+        self._large_pages = 0  # those that are being sent
         self._process = ProcessCollector(registry=CollectorRegistry())
         self._other_methods: WSGIApplication = make_wsgi_app(CollectorRegistry())
         free = threading.BoundedSemaphore(MAX_CLIENTS)
@@ -202,23 +203,33 @@ class MetricsServer:
 
     @contextlib.contextmanager
     def _page(self, encode: Encoder, names: list[str] | None) -> Iterator[list[bytes]]:
-        """The parts of the page. While a large one is being sent, other scrapes wait."""
+        """The parts of the page. No lock is held while they are sent, because a client may read slowly."""
         gather, process = self._gather, list(self._process.collect())
         few = [] if gather is None else self.without_loop()
         if gather is None or few:
             yield finish(write_page([readiness(is_ready=False), *few, *process], encode, names))
             return
         with self._gathering:
-            if time.monotonic() - self._gathered_at > FRESH_S:
+            if time.monotonic() - self._gathered_at > (CLIENT_TIMEOUT_S if self._large_pages else FRESH_S):
                 self._gathered = []  # The old samples are freed before there are new ones.
-                self._gathered = [readiness(is_ready=not self.is_out()), *self._on_loop(_gather_in_steps(gather))]
+                self._gathered = self._on_loop(_gather_in_steps(gather))
                 self._gathered_at = time.monotonic()
-            parts = self._on_loop(write_page([*self._gathered, *process], encode, names))
-            if size_of_series(self._gathered) > LARGE_PAGE_BYTES:
-                self._gathered, self._gathered_at = [], float("-inf")
-                yield parts
-                return
-        yield parts
+            ready = readiness(is_ready=not self.is_out())
+            parts = self._on_loop(write_page([ready, *self._gathered, *process], encode, names))
+            is_large = sum(map(len, parts)) > LARGE_PAGE_BYTES
+            self._large_pages += is_large
+            self._drop_large_samples()
+        try:
+            yield parts
+        finally:
+            if is_large:
+                with self._gathering:
+                    self._large_pages -= 1
+                    self._drop_large_samples()
+
+    def _drop_large_samples(self) -> None:
+        if not self._large_pages and size_of_series(self._gathered) > LARGE_PAGE_BYTES:
+            self._gathered, self._gathered_at = [], float("-inf")
 
     def _on_loop(self, steps: Steps[Value]) -> Value:
         """Runs the steps on the event loop and returns their result. Raises TimeoutError if the loop is too busy."""

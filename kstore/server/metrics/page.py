@@ -20,8 +20,8 @@ Metrics = Iterator[Metric | None]
 Encoder = Callable[[Collector], bytes]
 
 END_OF_OPEN_METRICS = b"# EOF\n"
-# A family omits its samples beyond this size. It is enough for the offsets of 3,500 groups with 100 partitions each.
-MAX_SERIES_BYTES = 32 * 1024 * 1024
+# A family omits its samples beyond this size. It is enough for the offsets of 10,000 groups with 50 partitions each.
+MAX_SERIES_BYTES = 64 * 1024 * 1024
 
 
 class Series(Metric):

@@ -233,5 +233,23 @@ def test_large_page_is_not_kept_after_its_scrape(server, loop, monkeypatch) -> N
     for _ in range(2):
         status, page = get(server.port, "/metrics")
         assert (status, page.count("\ng{")) == (200, 10_000)
+        wait_until(lambda: not any(each() for each in gathered), timeout=30, what="the samples are freed")
     assert len(gathered) == 2
-    wait_until(lambda: not any(each() for each in gathered), timeout=30, what="the samples are freed")
+
+
+def test_slow_reader_of_a_large_page_does_not_block_other_scrapes(server, loop) -> None:
+    gathered = []
+
+    def gather():
+        gathered.append(Series("g", "Test"))
+        for _ in range(2000):
+            gathered[-1].add(labels_of(n="x" * 10_000), 1)
+        yield gathered[-1]
+
+    server.ready(loop, gather)
+    with socket.create_connection(("127.0.0.1", server.port), timeout=30) as slow:
+        slow.sendall(b"GET /metrics HTTP/1.0\r\n\r\n")
+        assert slow.recv(1)
+        assert get(server.port, "/metrics?name[]=kstore_ready")[1].endswith("kstore_ready 1.0\n")
+        assert get(server.port, "/metrics")[1].count("\ng{") == 2000
+    assert len(gathered) == 1

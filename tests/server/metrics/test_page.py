@@ -65,3 +65,11 @@ def test_series_omits_the_samples_beyond_its_size(monkeypatch):
     lines = b"".join(series.lines.parts()).splitlines()
     assert lines == [b'g{n="%d"} 1.0' % number for number in range(10_000, 15_883)]
     assert (series.lines.count, series.lines.omitted) == (10_000, 10_000 - len(lines))
+
+
+def test_series_holds_the_offsets_of_10000_groups_with_50_partitions():
+    series = Series("kafka_consumergroup_current_offset", "Test")
+    labels = labels_of(consumergroup="invoice-service-10000", partition=49, topic="customer-orders")
+    for _ in range(10_000 * 50):
+        series.add(labels, 123_456_789)
+    assert series.lines.omitted == 0
