@@ -470,6 +470,8 @@ cdef enum:
     ZSTD_BLOCK_MAX = 128 * 1024  # what one block decompresses to at most
     ZSTD_SMALL_FRAME_SIZE = 4 * 1024
     ZSTD_SMALL_CONTENT_SIZE = 64 * 1024
+    # A context keeps its window, which may have 128 MiB. The levels up to 19 use at most 8 MiB.
+    ZSTD_MAX_IDLE_CONTEXT_SIZE = 10 * 1024 * 1024
 
 
 @cython.final
@@ -481,7 +483,7 @@ cdef class _ZstdReader(_Reader):
     cdef object stream  # of the current frame, if that may be larger than a piece
 
     def __dealloc__(self):
-        if self.context is not None:
+        if self.context is not None and self.context.memory_size() <= ZSTD_MAX_IDLE_CONTEXT_SIZE:
             idle_zstd_contexts.append(self.context)
 
     cdef bytes read_piece(self):

@@ -204,3 +204,15 @@ def test_the_check_of_a_small_batch_runs_no_python_of_kstore(codec: int) -> None
 def test_importing_the_readers_imports_no_library() -> None:
     script = "import sys, kstore._native.decompression; assert not {'lz4', 'snappy', 'zstandard'} & set(sys.modules)"
     subprocess.run([sys.executable, "-c", script], check=True)
+
+
+@pytest.mark.parametrize(("window_log", "is_reused"), [(21, True), (27, False)])
+def test_zstd_context_with_a_large_window_is_not_reused(monkeypatch, window_log: int, is_reused: bool) -> None:
+    parameters = zstandard.ZstdCompressionParameters(window_log=window_log, compression_level=1)
+    compressor = zstandard.ZstdCompressor(compression_params=parameters).compressobj()
+    data = compressor.compress(bytes(4 << 20)) + compressor.flush()
+    created, create = [], zstandard.ZstdDecompressor
+    monkeypatch.setattr(zstandard, "ZstdDecompressor", lambda: created.append(None) or create())
+    for _ in range(40):  # more than the contexts that earlier tests have left
+        assert next(iter(decompress_pieces(ZSTD, data)))
+    assert (len(created) <= 1) == is_reused
