@@ -9,6 +9,7 @@ import logging
 import selectors
 import signal
 import socket
+import traceback
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Executor
@@ -122,7 +123,10 @@ class BrokerLoop(asyncio.SelectorEventLoop):
         """Limits the rate of the reports, because a callback may fail in every turn, as when memory has run out."""
         error = context.get("exception")
         if isinstance(error, Exception):
-            self._failures.log(type(error), logging.ERROR, "%s", context["message"], exc_info=error)
+            places = [(frame.f_code.co_filename, line) for frame, line in traceback.walk_tb(error.__traceback__)]
+            details = {key: value for key, value in context.items() if key not in ("message", "exception")}
+            subject = (type(error), *places[-1:])
+            self._failures.log(subject, logging.ERROR, "%s: %r", context["message"], details, exc_info=error)
         else:
             super().default_exception_handler(context)
 

@@ -227,3 +227,17 @@ def test_repeated_failures_of_callbacks_are_logged_once(caplog):
         loop.call_soon(loop.stop)
         loop.run_forever()
     assert [record.exc_info[0] for record in caplog.records] == [MemoryError]
+
+
+def test_failures_of_one_type_in_different_places_are_all_logged(caplog):
+    with closing(BrokerLoop()) as loop:
+        for fail in (
+            lambda: {}["first"],
+            lambda: {}["second"],
+        ):
+            try:
+                fail()
+            except KeyError as error:
+                loop.call_exception_handler({"message": "failed", "exception": error, "task": "the task"})
+    assert [record.exc_info[1].args for record in caplog.records] == [("first",), ("second",)]
+    assert "the task" in caplog.records[0].getMessage()
