@@ -8,8 +8,9 @@ Kafka: KafkaApis.handleDescribeProducersRequest, UnifiedLog.activeProducers, Des
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from kstore._native.log.producers import ProducerEntry
 from kstore._native.network.connection import Request
-from kstore._native.requests.producer_rows import producer_rows
+from kstore._native.requests.producer_rows import few_producer_rows, producer_rows
 from kstore.cluster.topic_names import validate_topic_name
 from kstore.errors import KafkaError
 from kstore.protocol.messages.describe_producers import DescribeProducersRequest, DescribeProducersResponse
@@ -70,11 +71,22 @@ def describe(context: Context, request: Request, topic: str, indexes: Iterable[i
         except KafkaError as error:
             partitions.append(refused(index, error))
             continue
-        rows = producer_rows(partition.log.producer_state, ProducerRow)
+        rows = few_producer_rows(partition.log.producer_state, ProducerRow, ROWS_A_STEP)
+        if rows is None:
+            rows = yield from rows_in_steps(list(partition.log.producer_state.producers.values()))
         described += len(rows)
         producers = as_structs(DescribeProducersResponse.ProducerState, rows)
         partitions.append(PartitionResponse(partition_index=index, active_producers=producers))
     return partitions
+
+
+def rows_in_steps(entries: list[ProducerEntry]) -> Steps[list[ProducerRow]]:
+    """`entries` is a snapshot, because producers come and go between the steps."""
+    rows: list[ProducerRow] = []
+    for first in range(0, len(entries), ROWS_A_STEP):
+        rows += producer_rows(entries[first : first + ROWS_A_STEP], ProducerRow)
+        yield
+    return rows
 
 
 def refused(index: int, error: KafkaError) -> PartitionResponse:

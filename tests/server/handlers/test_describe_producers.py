@@ -2,6 +2,7 @@
 
 from kstore.clock import ManualClock
 from kstore.protocol.messages.describe_producers import DescribeProducersRequest
+from kstore.server.handlers import describe_producers
 from tests.fix_broker import batch
 
 NONE, UNKNOWN_PARTITION, INVALID_TOPIC = 0, 3, 17
@@ -43,3 +44,16 @@ def test_unknown_partitions_have_an_error_of_their_own(client):
         ("a/b", 0): INVALID_TOPIC,
     }
     assert told["quiet", 0].active_producers == []
+
+
+def test_many_producers_of_one_partition_are_converted_in_portions(client, monkeypatch):
+    portions, convert = [], describe_producers.producer_rows
+    monkeypatch.setattr(describe_producers, "ROWS_A_STEP", 2)
+    monkeypatch.setattr(
+        describe_producers, "producer_rows", lambda entries, row: portions.append(len(entries)) or convert(entries, row)
+    )
+    client.create_topic("crowded")
+    for producer_id in range(5):
+        client.produce("crowded", batch(b"a", producer_id=producer_id, producer_epoch=0, base_sequence=0))
+    told = describe(client, {"crowded": [0]})["crowded", 0]
+    assert ([each.producer_id for each in told.active_producers], portions) == ([0, 1, 2, 3, 4], [2, 2, 1])
