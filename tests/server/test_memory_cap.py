@@ -4,6 +4,7 @@ import resource
 import socket
 import struct
 import threading
+import time
 import urllib.request
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -30,6 +31,8 @@ CAP_BYTES = 256 * MIB
 PARTITIONS = 200
 GROUPS = 1500
 TOPIC_RESOURCE = 2
+# Generous, because the machine may be busy. It catches a producer that waits until other clients time out.
+MAX_PRODUCE_S = 8
 OVERRIDES = {
     "offsets.topic.num.partitions": "2",
     "log.cleaner.backoff.ms": "100",
@@ -40,14 +43,16 @@ OVERRIDES = {
 
 @contextmanager
 def ordinary_producer(port: int) -> Iterator[None]:
-    """Sends batches of 200 KB on one connection. It fails the test after an error, or if it is disconnected."""
+    """Sends batches of 200 KB on one connection. It fails the test after an error, a long wait or a disconnect."""
     stopped = threading.Event()
 
     def produce() -> None:
         with Client(port) as client:
             records = batch(bytes(200_000))
             while not stopped.wait(0.05):
+                began_s = time.monotonic()
                 assert client.produce("ordinary", records).error_code == NONE
+                assert time.monotonic() - began_s < MAX_PRODUCE_S
             assert client.produce("ordinary", records).base_offset > 0
 
     with ThreadPoolExecutor() as threads:
