@@ -29,6 +29,8 @@ cdef class Pool:
     cdef bint has_room(self, BudgetedBuffer buffer, Py_ssize_t size) noexcept:
         cdef Py_ssize_t reserve = self.limit // 4
         cdef long long newer = 0 if buffer.refusal_number == 0 else self.refusals - buffer.refusal_number
+        # `newer` buffers began to wait after this one. It is among the newest if the reserve would not be used up
+        # by giving `size` bytes to each of them first. A buffer that has not been refused is the newest of all.
         if newer * size < reserve:
             return size <= self.limit - self.used
         return size <= self.limit - self.used - (reserve // 2 if buffer.has_known_client else reserve)

@@ -278,8 +278,7 @@ class LeaderEpochCache(LeaderEpochCacheCore):
         if epoch == UNDEFINED_EPOCH:
             return UNDEFINED
         if epoch == self.latest_epoch:
-            # After a failover, clients ask this for each partition. The constructor would take a third of that time.
-            return tuple.__new__(EpochEndOffset, (epoch, log_end_offset))
+            return EpochEndOffset(epoch, log_end_offset)
         floor = UNDEFINED_EPOCH
         for entry in self.entries:
             if entry.epoch > epoch:

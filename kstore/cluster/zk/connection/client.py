@@ -92,8 +92,11 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
         self._max_silence_s = math.inf
         # The same until a session starts. It doubles after each silence, so that a slow server is reached too.
         self._first_silence_s = max(MIN_SILENCE_S, self._part_s)
+        # The connection is open, but its session has not started yet.
+        self._awaits_session = False
 
     def on_session(self, max_silence_s: float) -> None:
+        self._awaits_session = False
         self._max_silence_s, self._first_silence_s = max_silence_s, max(MIN_SILENCE_S, self._part_s)
 
     def create_socket_pair(self) -> tuple[Wakeups, Wakeups]:
@@ -112,6 +115,7 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
             with server as plain:
                 server = tls_context(self._tls).wrap_socket(plain, server_hostname=self._members.name_of(address))
         self._server, self._heard_s, self._max_silence_s = server, time.monotonic(), self._first_silence_s
+        self._awaits_session = True
         return server
 
     def select(
@@ -132,7 +136,7 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
         if server in ready[0]:
             self._heard_s = time.monotonic()
         elif server in readers and time.monotonic() >= deadline_s:
-            if self._max_silence_s == self._first_silence_s:
+            if self._awaits_session:
                 self._first_silence_s *= 2
             raise ConnectionDropped(f"the server has been silent for {self._max_silence_s:.1f} s")
         return ready
