@@ -7,7 +7,7 @@ forwarder and a backup store it in a file of its own.
 import os
 from hashlib import blake2b
 
-from kstore.log.file_table import LOG_ID_FILE, PARTITION_METADATA
+from kstore.log.file_table import BACKUP_FILE, LOG_ID_FILE, PARTITION_METADATA, RESTORED_FILE
 from kstore.log.recoveries import read_recoveries
 from kstore.log.storage.checkpoint_file import read_file, replace_file
 from kstore.log.storage.directory import parse_partition_metadata
@@ -28,6 +28,12 @@ def keep_log_id(directory: str) -> str:
     if not any(os.path.exists(f"{directory}/{name}") for name in (LOG_ID_FILE, PARTITION_METADATA)):
         replace_file(f"{directory}/{LOG_ID_FILE}", f"{log_id}\n".encode())
     return log_id
+
+
+def read_restore_id(log_dir: str) -> str:
+    """Tells a restored log directory from its original. Empty if it was never restored. Raises OSError."""
+    marks = b"".join(read_file(f"{log_dir}/{name}") or b"" for name in (RESTORED_FILE, BACKUP_FILE))
+    return _id_from(marks) if marks else ""
 
 
 def _id_from(seed: bytes) -> str:

@@ -144,8 +144,7 @@ class Join:
         yield "- `kstore log backup` and `kstore forward` no longer apply. See docs/cluster/restore.md for backups"
         if readers := directories.reader_files():
             yield f"- These queues and cursors are not replicated, and a move deletes them: {', '.join(readers)}"
-        if not config.is_set(GROUP_PROTOCOLS):
-            yield f"- Share groups and the consumer protocol need {GROUP_PROTOCOLS}=classic,consumer,share"
+        yield f"- Share groups and the consumer protocol need {GROUP_PROTOCOLS}=classic,consumer,share on every broker"
         if counts["ACL"] and config.authorizer is None:
             yield "- The ACLs have no effect, because the file has no authorizer.class.name"
         if tiered := tiered_topics(image):

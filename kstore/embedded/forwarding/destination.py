@@ -10,7 +10,7 @@ from contextlib import closing, suppress
 from typing import NamedTuple
 from zlib import crc32
 
-from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicCollection, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic, TopicMetadata
 
 from kstore._native.batches.record import Record
@@ -73,6 +73,7 @@ class Rules(NamedTuple):
     # The age at which a record is deleted, by its own timestamp. -1 without such a limit.
     retention_ms: int
     is_compacted: bool
+    topic_id: str
 
 
 class Destination:
@@ -151,7 +152,16 @@ class Destination:
         expires = "delete" in settings["cleanup.policy"] and settings["message.timestamp.type"] == "CreateTime"
         batch_bytes = max(1, min(int(BATCH_SHARE * limit), MAX_BATCH_BYTES))
         retention_ms = int(settings["retention.ms"]) if expires else -1
-        return Rules(len(found.partitions), batch_bytes, retention_ms, "compact" in settings["cleanup.policy"])
+        is_compacted = "compact" in settings["cleanup.policy"]
+        return Rules(len(found.partitions), batch_bytes, retention_ms, is_compacted, self._read_topic_id(admin))
+
+    def _read_topic_id(self, admin: AdminClient) -> str:
+        """Empty for a broker that has no ids."""
+        future = admin.describe_topics(TopicCollection([self._topic]))[self._topic]
+        if error := self._clients.error_of(admin, future):
+            raise self._clients.explained(error)
+        topic_id = future.result().topic_id
+        return str(topic_id) if topic_id and topic_id.get_most_significant_bits() else ""
 
     def _find_topic(self, admin: AdminClient) -> TopicMetadata:
         """The request creates the topic if the broker does that for producers."""
@@ -191,6 +201,8 @@ class Destination:
                 position = parse_position(content)
             except ValueError as error:
                 raise ForwardError(f"the last record of {self._position_topic} is not a position: {error}") from None
+            if position.landmarks and position.topic_id not in ("", self._rules.topic_id):
+                raise LossError(f"{self._topic} was deleted and created again")
             self._check_landmarks(everything, position.landmarks)
             return position
 
@@ -260,10 +272,14 @@ class Destination:
         assert producer is not None
         self._delivered.clear()
         self._clients.allow(self.timeout_s)
+        if not position.landmarks:
+            keyless = crc32(self._position_topic.encode()) % self._rules.partitions
+            position = position._replace(keyless_partition=keyless)
+        position = position._replace(topic_id=self._rules.topic_id)
         try:
             producer.begin_transaction()
             self._is_in_transaction = True
-            self._produce(producer, portion.records)
+            self._produce(producer, portion.records, position.keyless_partition)
             self._flush(producer)
             position = position.moved(portion.place, self._landmarks_after(position))
             producer.produce(self._position_topic, position.encode(), POSITION_KEY, 0)
@@ -275,10 +291,9 @@ class Destination:
         self._is_in_transaction = False
         return position
 
-    def _produce(self, producer: Producer, records: list[Record]) -> None:
+    def _produce(self, producer: Producer, records: list[Record], keyless: int) -> None:
         """Records without a key share one partition, so that they keep their order too."""
         produce, topic = producer.produce, self._topic
-        keyless = crc32(self._position_topic.encode()) % self._rules.partitions
         for record in records:
             key, timestamp, headers = record.key, record.timestamp, record.headers
             if timestamp == 0:
@@ -297,6 +312,9 @@ class Destination:
 
     def _explained(self, error: KafkaError) -> Exception:
         error = next((each for each in self._failures if each.name() in REFUSALS), error)
+        if error.name() == "INVALID_TIMESTAMP":
+            keys = "message.timestamp.after.max.ms or message.timestamp.before.max.ms"
+            return RefusedError(f"its timestamp is beyond the topic's {keys}, so a clock may be wrong")
         return RefusedError(error.str()) if error.name() in REFUSALS else self._clients.explained(error)
 
     def _landmarks_after(self, position: Position) -> list[Landmark]:

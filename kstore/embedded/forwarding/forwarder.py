@@ -69,7 +69,7 @@ class Forwarder:
         nothing = Portion([], self._origin.place_at(offset), 0, is_full=False)
 
         def store(destination: Destination) -> bool:
-            destination.send(nothing, Position(self._origin.log_id, nothing.place))
+            destination.send(nothing, Position(self._origin.log_id, nothing.place, restore_id=self._origin.restore_id))
             self._origin.reset(offset)
             return True
 

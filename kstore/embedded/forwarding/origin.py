@@ -14,18 +14,19 @@ from kstore.embedded.forwarding.position import Position
 from kstore.embedded.process.locks import try_flock
 from kstore.embedded.reading.cursor import Cursor
 from kstore.embedded.reading.cursor_file import Place
-from kstore.embedded.reading.places import check_place, place_at
+from kstore.embedded.reading.places import check_losses, check_place, place_at, readable_at
 from kstore.embedded.readonly.log import ReadonlyLog, open_readonly
-from kstore.errors import CursorError, ForwardError, KstoreError, OffsetOutOfRangeError
+from kstore.errors import CorruptRecordError, CursorError, ForwardError, KstoreError, OffsetOutOfRangeError
 from kstore.log.dirs.contents import has_partition
 from kstore.log.dirs.meta_properties import read_meta_properties
 from kstore.log.file_table import STAMP_FILE
-from kstore.log.log_id import keep_log_id, read_log_id
+from kstore.log.log_id import keep_log_id, read_log_id, read_restore_id
 from kstore.log.segment.end_verdict import Writer
 from kstore.log.stored_end import sync_tail, writer_of
 
 # The size of a record without its key, value and headers.
 RECORD_BYTES = 10
+SKIP_NONE = "skip no record that the log still has, but perhaps repeat some"
 
 
 class Portion(NamedTuple):
@@ -62,6 +63,7 @@ class Origin(ExitStack):
             self.path, self.log_id = log.path, keep_log_id(log.path)
             self.push(stack.pop_all())
         self._flushed_offset = 0
+        self.restore_id = read_restore_id(os.path.dirname(self.path))
         self._had_metadata_log = self._has_metadata_log()
 
     @property
@@ -106,7 +108,7 @@ class Origin(ExitStack):
     def resume(self, position: Position | None, destination: str) -> Position:
         """Checks that the log continues at the destination's position, and moves the cursor there."""
         self._check_identity()
-        own = self._cursor._committed().place
+        own, recovery_id = self._cursor._committed()
         if position is None and own.record_offset < 0:
             position = Position(self.log_id, own)
         if position is None or (position.log_id == self.log_id and position.place.offset < own.offset):
@@ -125,12 +127,20 @@ class Origin(ExitStack):
             )
         try:
             check_place(self._log, position.place)
+            if position.place.offset > own.offset:
+                self._check_unproven(position, recovery_id)
         except OffsetOutOfRangeError as error:
-            advice = reset_advice(self._safe_offset(), "skip no record that the log still has, but perhaps repeat some")
+            advice = reset_advice(self._safe_offset(), SKIP_NONE)
             raise ForwardError(f"{self.path} does not continue what {destination} has got: {error}. {advice}") from None
         if position.place != own:
             self.commit(position.place)
-        return position
+        return position._replace(restore_id=self.restore_id)
+
+    def _check_unproven(self, position: Position, recovery_id: int) -> None:
+        """Compaction may have removed the record that would show a restore. Raises OffsetOutOfRangeError."""
+        check_losses(self._log, recovery_id, position.place)
+        if position.restore_id != self.restore_id and readable_at(self._log, position.place.record_offset) is None:
+            raise OffsetOutOfRangeError("it was restored, and no longer has the last record that was sent")
 
     def _safe_offset(self) -> int:
         """An offset from which the forwarder skips no record that the log has."""
@@ -187,10 +197,16 @@ class Origin(ExitStack):
         return has_partition(os.path.dirname(self.path), METADATA_PARTITION)
 
     def _explained(self, error: KstoreError) -> KstoreError:
+        if isinstance(error, CorruptRecordError):
+            return ForwardError(f"{self.path} is damaged: {error}. `kstore log repair` shows what can be saved")
         if not isinstance(error, CursorError) or error._obstacle is None:
             return error
         problem, offset = error._obstacle
-        return ForwardError(f"{problem}. {reset_advice(offset, 'continue with the records that the log has')}")
+        try:  # Unlike a running read, the stored place knows where a truncation has ended.
+            self._cursor._check_place()
+        except CursorError as stored:
+            problem, offset = stored._obstacle or error._obstacle
+        return ForwardError(f"{problem}. {reset_advice(offset, SKIP_NONE)}")
 
 
 def _refuse_replica(log: ReadonlyLog) -> None:

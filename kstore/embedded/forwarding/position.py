@@ -1,6 +1,6 @@
 """The record in which a forwarder stores its progress at the destination. It is JSON:
 
-    {"version": 1, "log": "6f1c0a...", "place": [43, 42, 1562118782], "landmarks": [[0, 9041, 2667623361]]}
+    {"version": 1, "log_id": "6f1c0a...", "place": [43, 42, 1562118782], "landmarks": [[0, 9041, 2667623361]], ...}
 
 `place` has the next offset of the source, and the offset and checksum of the record before it. A landmark has the
 partition, the offset and the checksum of a record at the destination, which shows a later loss there.
@@ -33,15 +33,19 @@ class Position(NamedTuple):
     log_id: str
     place: Place
     landmarks: tuple[Landmark, ...] = ()
+    # Empty unless the source was restored from a backup.
+    restore_id: str = ""
+    # The id of the topic, and the partition for records without a key. Both are set with the first transaction.
+    topic_id: str = ""
+    keyless_partition: int = -1
 
     def moved(self, place: Place, landmarks: Iterable[Landmark]) -> "Position":
         new = {each.partition: each for each in landmarks}
         kept = [each for each in self.landmarks if each.partition not in new]
-        return Position(self.log_id, place, (*kept, *new.values())[-MAX_LANDMARKS:])
+        return self._replace(place=place, landmarks=(*kept, *new.values())[-MAX_LANDMARKS:])
 
     def encode(self) -> bytes:
-        fields = {"version": VERSION, "log": self.log_id, "place": self.place, "landmarks": self.landmarks}
-        return json.dumps(fields, separators=(",", ":")).encode()
+        return json.dumps({"version": VERSION, **self._asdict()}, separators=(",", ":")).encode()
 
 
 def parse_position(content: bytes) -> Position:
@@ -50,6 +54,7 @@ def parse_position(content: bytes) -> Position:
         fields = json.loads(content)
         if fields["version"] != VERSION:
             raise ValueError(f"it has version {fields['version']!r}, and this kstore reads version {VERSION}")
-        return Position(fields["log"], Place(*fields["place"]), tuple(Landmark(*each) for each in fields["landmarks"]))
+        found = Position(*(fields[name] for name in Position._fields))
+        return found._replace(place=Place(*found.place), landmarks=tuple(Landmark(*each) for each in found.landmarks))
     except (KeyError, TypeError, json.JSONDecodeError):
         raise ValueError(f"it is {content[:80]!r}") from None

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 
 import pytest
 from confluent_kafka import Producer
-from confluent_kafka.admin import AdminClient
+from confluent_kafka.admin import AdminClient, NewPartitions
 
 import kstore
 from kstore.embedded.forwarding import pace
@@ -169,6 +169,48 @@ def test_restored_source_is_an_error(tmp_path, kstore_broker, grows_again):
         fill(log, 3 * grows_again, "new")
         assert follow_advice(log, kstore_broker, "does not continue") == 0
         assert forward(log, kstore_broker) == log.end_offset
+
+
+@extended
+@pytest.mark.parametrize("copy", [kstore.backup, shutil.copytree])
+def test_restored_source_is_an_error_also_after_its_compaction(tmp_path, kstore_broker, copy):
+    def append(path, keys):
+        with open_log(path, cleanup_policy="compact") as log:
+            for key in keys:
+                log.append("value", key=key)
+            log.compact()
+
+    append(original := tmp_path / "original", "ab")
+    forward(original, kstore_broker)
+    copy(original, restored := tmp_path / "restored")
+    append(original, "cde")
+    forward(original, kstore_broker)
+    append(restored, "xyzzp")
+    assert follow_advice(restored, kstore_broker, "does not continue") == 2
+    assert forward(restored, kstore_broker) == 4
+
+
+@extended
+def test_topic_that_is_created_again_under_a_running_forwarder_is_an_error(log, kstore_broker):
+    with following(log, kstore_broker):
+        log.append("lost")
+        wait_for(lambda: log.cursor(f"forward-{TOPIC}").offset == 1)
+        delete_topic(kstore_broker, TOPIC)
+        kstore_broker.fill(TOPIC, ["other"] * 9)
+        log.append("later")
+        wait_for(lambda: b"later" in values(kstore_broker))
+    assert follow_advice(log, kstore_broker, "has lost records") == 0
+
+
+@extended
+def test_records_without_a_key_stay_in_their_partition(log, kstore_broker):
+    kstore_broker.create_topic(TOPIC)
+    admin = AdminClient({"bootstrap.servers": kstore_broker.bootstrap_servers})
+    for count in (3, 7, 8):
+        log.append("x")
+        forward(log, kstore_broker, name="g")
+        admin.create_partitions([NewPartitions(TOPIC, count)])[TOPIC].result(60)
+    assert {each.partition for each in kstore_broker.read(TOPIC)} == {0}
 
 
 @extended
