@@ -4,9 +4,11 @@ The batches of an idempotent producer have consecutive sequences, so a repeated 
 log twice (KIP-98).
 """
 
+import os
 from typing import NamedTuple
 
 from kstore._native.batches.batch import RecordBatch
+from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.embedded.verifying.findings import Findings
 from kstore.log.producers.producer_entry import MAX_SEQUENCE, ProducerEntry
 
@@ -57,6 +59,8 @@ class ProducersCheck:
             f" {batch.base_offset} comes after {last.last_sequence} at offset {last.last_offset}"
         )
         if batch.base_sequence == 0:
+            if _is_of_groups(file):  # The coordinator writes the offsets of each transaction with this sequence.
+                return
             # Report only a note, because a producer whose state has expired starts with sequence 0 again, before
             # KIP-360 in the same epoch.
             self._findings.note(
@@ -81,3 +85,7 @@ class ProducersCheck:
                     f" {said.last_offset} in the snapshot, with {last.last_sequence} at {last.last_offset} in the log;"
                     " delete the file while no broker is running",
                 )
+
+
+def _is_of_groups(file: str) -> bool:
+    return os.path.basename(os.path.dirname(file)).rpartition("-")[0] == GROUPS_TOPIC

@@ -72,3 +72,19 @@ def test_wrong_arguments_are_refused(tmp_path, monkeypatch, paths, options, erro
 def test_local_check_loads_neither_the_command_line_nor_a_client(writer):
     source = "import sys, kstore; kstore.verify(sys.argv[1]); print(*sys.modules)"
     assert "kstore.cli" not in run_program(source, writer.path).stdout  # It is also the start of kstore.client.
+
+
+@pytest.mark.extended
+def test_offsets_in_transactions_give_no_notice(tmp_path):
+    from confluent_kafka import Consumer, Producer, TopicPartition
+
+    with kstore.Broker(tmp_path) as broker:
+        broker.create("t")
+        producer = Producer({"bootstrap.servers": broker.bootstrap_servers, "transactional.id": "copier"})
+        group = Consumer({"group.id": "g"}).consumer_group_metadata()
+        producer.init_transactions(60)
+        for offset in range(3):
+            producer.begin_transaction()
+            producer.send_offsets_to_transaction([TopicPartition("t", 0, offset)], group, 60)
+            producer.commit_transaction(60)
+    assert [each for each in kstore.verify(tmp_path) if each.code == "sequence"] == []
