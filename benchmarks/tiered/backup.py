@@ -96,7 +96,7 @@ def run_live(source: Path, history: History, rounds: int) -> tuple[float, float,
             alone_s, before = produce(producer, LIVE_S), history.read_current()
             with subprocess.Popen(command) as backup:
                 wait_until(lambda before=before: history.read_current() != before, timeout=600, what="a point")
-                first, used_s = history.read_current()[0], cpu_s(backup)
+                first, used_s = history.read_current().sequence, cpu_s(backup)
                 p99_s = produce(producer, LIVE_S)
                 share = (cpu_s(backup) - used_s) / LIVE_S
                 peak_kb = Path(f"/proc/{backup.pid}/status").read_text().partition("VmHWM:")[2].split()[0]

@@ -50,7 +50,7 @@ def backup(
     try:
         if not is_store_address(target):
             if every or keep or endpoint or region:
-                raise ValueError(f"these options need a store as the target, such as file://{os.path.abspath(target)}")
+                raise ValueError("these options need a store as the target, such as s3://bucket/prefix or file:///path")
             _check_apart(roots, path := os.path.realpath(expand_home(target)))
             return mirror(roots, path, on_progress or (lambda *_: None))
         load("kstore.embedded.backups.points.running")

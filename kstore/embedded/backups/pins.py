@@ -18,7 +18,7 @@ from kstore.log.stored_end import find_end, writer_of
 Result = TypeVar("Result")
 
 PATIENCE_S = 30.0
-PAUSE_S = 0.01
+PAUSE_S, LONGEST_PAUSE_S = 0.01, 0.2
 TAIL_BYTES = 4096
 
 
@@ -34,6 +34,7 @@ def until_unchanged(attempt: Callable[[], Result]) -> Result:
     """Repeats an attempt that a change of the source has ended. Raises its BackupError when the patience ends."""
     # Errors of one patience share a deadline, so that a passing change does not use up the second look at damage.
     deadlines: dict[float, float] = {}
+    pause_s = PAUSE_S
     while True:
         try:
             return attempt()
@@ -41,7 +42,8 @@ def until_unchanged(attempt: Callable[[], Result]) -> Result:
             patience_s = error.patience_s if isinstance(error, ChangedError) else PATIENCE_S
             if (now_s := monotonic()) > deadlines.setdefault(patience_s, now_s + patience_s):
                 raise error if isinstance(error, ChangedError) else BackupError(str(error)) from None
-        sleep(PAUSE_S)
+        sleep(pause_s)
+        pause_s = min(2 * pause_s, LONGEST_PAUSE_S)
 
 
 class Pin(NamedTuple):

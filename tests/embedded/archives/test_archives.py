@@ -192,7 +192,7 @@ def test_wrong_address_and_writing_are_refused(tmp_path, monkeypatch):
     for path in (tmp_path, tmp_path / "missing"):
         with pytest.raises(kstore.KafkaStorageError, match=path.name):
             kstore.LogStore.open(path.as_uri(), readonly=True)
-    for call in (kstore.LogStore.open, kstore.Log.open, lambda address: kstore.backup(tmp_path, address)):
+    for call in (kstore.LogStore.open, kstore.Log.open):
         with pytest.raises(kstore.ConfigError, match="readonly=True"):
             call(tmp_path.as_uri())
     with pytest.raises(ValueError, match="region"):

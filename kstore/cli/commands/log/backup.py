@@ -53,7 +53,7 @@ def back_up(options: argparse.Namespace) -> None:
             raise UsageError(f"{source} is not a directory")
     refuse_unused_store_options(options, target)
     if (options.every or options.keep) and not is_store_address(target):
-        raise UsageError(f"--every and --keep need a store as the target, such as file://{os.path.abspath(target)}")
+        raise UsageError("--every and --keep need a store as the target, such as s3://bucket/prefix or file:///path")
     if options.every and options.json:
         raise UsageError("--json cannot be used with --every, which has no result; see `kstore log points`")
     raise_descriptor_limit()  # Each segment stays open until it is copied.
@@ -86,7 +86,7 @@ def restore_point(options: argparse.Namespace) -> None:
     refuse_unused_store_options(options, options.url)
     with _working("restoring", options.directory, is_shown=True) as show:
         place = {"endpoint": options.endpoint, "region": options.region}
-        result = restore(options.url, options.directory, at=options.at, on_progress=show, **place)
+        result = restore(options.url, options.directory, at=options.at, point=options.point, on_progress=show, **place)
     if options.json:
         print_json(result._asdict())
         return
@@ -114,4 +114,6 @@ def show_points(options: argparse.Namespace) -> None:
     if not options.json:
         print(f"{count_text(len(sequences), 'point')}; current as of {timestamp_text(current_ms)}")
     if options.max_age and abs(age_s := time.time() - current_ms / 1000) > options.max_age:
+        if age_s < 0:
+            raise CommandError(f"{history.address} is {-age_s:.0f} s ahead: check the clocks of both machines")
         raise CommandError(f"{history.address} has not been current for {age_s:.0f} s: check `kstore log backup`")

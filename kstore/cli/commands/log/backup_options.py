@@ -1,6 +1,7 @@
 """The command lines of `kstore log backup`, `restore` and `points`."""
 
 import argparse
+import re
 
 from kstore.cli.terminal.arguments import Commands, add_command, add_json
 from kstore.cli.terminal.places import parse_offset
@@ -12,7 +13,7 @@ STORES = ("s3://", "file://")
 MAX_DURATION_MS = 100 * 365 * 86_400_000
 BACKUP_EXAMPLES = """
 kstore log backup /var/lib/kstore s3://bucket/shop --every 5s     a continuous backup, beside the broker
-kstore log backup /var/lib/kstore file:///mnt/nas/shop --keep 7d  one more point in a store
+kstore log backup /var/lib/kstore file:///mnt/nas/backups/shop    one more point in a store
 kstore log backup /var/lib/kstore /backup/kstore                  an ordinary log directory
 kstore log backup /disk1/kafka /disk2/kafka /backup/kafka         a broker with two directories
 """
@@ -73,7 +74,9 @@ def add_backup(group: Commands) -> None:
     for parser in (restore, points):
         parser.add_argument("url", type=store, metavar="URL", help="the backup: s3://bucket/prefix or file:///path")
     restore.add_argument("directory", type=local_path, metavar="DIR", help="a new or empty directory")
-    restore.add_argument("--at", type=moment, metavar="TIME", help="the last point up to this time, such as -1h")
+    choice = restore.add_mutually_exclusive_group()
+    choice.add_argument("--at", type=moment, metavar="TIME", help="the last point up to this time, such as -1h")
+    choice.add_argument("--point", type=int, metavar="N", help="the point with this number in `kstore log points`")
     points.add_argument("--all", action="store_true", help="list every point")
     points.add_argument(
         "--max-age",
@@ -93,7 +96,7 @@ def seconds(text: str) -> float:
 
 
 def moment(text: str) -> int:
-    if (requested := parse_offset(text)).kind != "time":
+    if re.fullmatch(r"\d+[a-z]*|[a-z]+", text) or (requested := parse_offset(text)).kind != "time":
         raise argparse.ArgumentTypeError(f"{text!r} is not a time such as -1h or 2027-01-05T09:30Z")
     return requested.number
 
@@ -101,7 +104,8 @@ def moment(text: str) -> int:
 def store(text: str) -> str:
     if not text.startswith(STORES):
         raise argparse.ArgumentTypeError(
-            "give s3://bucket/prefix or file:///path. A backup in a plain directory is a log directory already: copy it"
+            "give s3://bucket/prefix, or file:///path for a store on this machine. A backup that was made without such"
+            " an address is a log directory, which you restore by copying it"
         )
     return text
 

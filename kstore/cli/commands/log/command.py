@@ -175,7 +175,8 @@ def add_repair(group: Commands) -> None:
         dest="backup",
         type=local_path,
         metavar="DIR",
-        help="take the records from this backup, or from another replica's directory",
+        help="take the records from this backup, or from another replica's directory; for a backup in a store,"
+        " run `kstore log restore` first",
     )
     repair.add_argument(
         "--give-up",

@@ -3,7 +3,6 @@
 import os
 from collections.abc import Mapping
 from contextlib import suppress
-from hashlib import sha256
 
 from kstore.embedded.backups.pins import ChangedError
 from kstore.embedded.backups.points.layout import File, LogEntry
@@ -11,14 +10,12 @@ from kstore.embedded.backups.source import Content, Source, SourceLog
 from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.readonly.log import ReadonlyLog
 from kstore.log.dirs.contents import partitions_in
-from kstore.log.file_table import BACKUP_FILE, LOG_ID_FILE, RESTORED_FILE
-from kstore.log.log_id import keep_log_id
+from kstore.log.file_table import LOG_ID_FILE
+from kstore.log.log_id import keep_log_id, read_restore_id
 from kstore.log.recoveries import Kind
-from kstore.log.storage.checkpoint_file import read_file
 from kstore.log.storage.cleaner_notes import read_notes
 from kstore.log.storage.directory import DiskDirectory
 
-RESTORE_MARKS = RESTORED_FILE, BACKUP_FILE
 NEW_PREFIX = "The backup was not changed. To back this source up too, name a new prefix"
 
 
@@ -35,8 +32,8 @@ def identity_of(source: Source, content: Content) -> str:
         words = ["cluster", source.owner.cluster_id]
     else:
         words = ["log", content.logs[0].small_files.get(LOG_ID_FILE, b"").decode("latin-1").strip()]
-    for mark in filter(None, (read_file(f"{root}/{name}") for root in source.roots for name in RESTORE_MARKS)):
-        words += ["after restore", sha256(mark).hexdigest()[:8]]
+    for restore_id in filter(None, map(read_restore_id, source.roots)):
+        words += ["after restore", restore_id]
     return " ".join(words)
 
 

@@ -23,5 +23,5 @@ def check_newest(history: History, sequence: int) -> int:
     header, state = history.read_state(sequence)
     for name in history.missing_packs(state, history.pack_sizes()):
         raise BackupError(f"{history.address}/{DATA}/{name} is missing or incomplete: the next backup sends it again")
-    confirmed, confirmed_ms = history.read_current()
-    return max(header.time_ms, confirmed_ms) if confirmed >= sequence else header.time_ms
+    current = history.read_current()
+    return max(header.time_ms, current.time_ms) if current.sequence >= sequence else header.time_ms

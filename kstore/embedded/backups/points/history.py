@@ -14,6 +14,7 @@ from kstore.embedded.backups.points.layout import (
     MAX_HEADER_BYTES,
     POINTS,
     Chain,
+    Current,
     DamagedObjectError,
     Header,
     State,
@@ -43,12 +44,12 @@ class History:
 
     def require_sequences(self) -> list[int]:
         """The newest one may be that of a missing point, which the backup has confirmed."""
-        sequences, (confirmed, _) = self.sequences(), self.read_current()
+        sequences, confirmed = self.sequences(), self.read_current().sequence
         if not sequences:
             raise BackupError(f"{self.address} contains no backup")
-        return [*sequences, confirmed] if confirmed > sequences[-1] and self._is_missing(confirmed) else sequences
+        return [*sequences, confirmed] if confirmed > sequences[-1] and self.is_missing(confirmed) else sequences
 
-    def _is_missing(self, sequence: int) -> bool:
+    def is_missing(self, sequence: int) -> bool:
         return self.store.read_range(point_key(sequence), 0, 1) is None
 
     def pack_sizes(self) -> dict[str, int]:
@@ -79,16 +80,15 @@ class History:
     def missing_packs(self, state: State, sizes: dict[str, int]) -> list[str]:
         return [name for name, pack in state.packs.items() if sizes.get(name) != pack.size]
 
-    def read_current(self) -> tuple[int, int]:
-        """The last point that a backup has found to be current, and that time. Zeros if they are unknown."""
+    def read_current(self) -> Current:
         stored = self.store.read(CURRENT, MAX_HEADER_BYTES)
         with suppress(ValueError, TypeError, KeyError):
             fields = json.loads(stored.content if stored else b"")
-            return int(fields["sequence"]), int(fields["time_ms"])
-        return 0, 0
+            return Current(*(int(fields[name]) for name in Current._fields))
+        return Current()
 
-    def write_current(self, sequence: int, time_ms: int) -> None:
-        self.store.write(CURRENT, json.dumps({"sequence": sequence, "time_ms": time_ms}).encode())
+    def write_current(self, current: Current) -> None:
+        self.store.write(CURRENT, json.dumps(current._asdict()).encode())
 
     def remove_before(self, chain: Chain) -> None:
         """Removes the earlier points, and each pack that only they or failed attempts have needed.

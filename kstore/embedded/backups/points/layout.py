@@ -88,6 +88,16 @@ class Chain(NamedTuple):
     time_ms: int
 
 
+class Current(NamedTuple):
+    """The last point that a backup has found to be current, and that time. Zeros if they are unknown."""
+
+    sequence: int = 0
+    time_ms: int = 0
+    # The last long gap between two such times. The backup was stopped, or the clock has jumped ahead.
+    gap_start_ms: int = 0
+    gap_end_ms: int = 0
+
+
 class State(NamedTuple):
     """The content of a point. Files are named by their paths in the restored directory."""
 

@@ -55,17 +55,20 @@ def restore(
     directory: str | os.PathLike[str],
     *,
     at: Time | None = None,
+    point: int | None = None,
     endpoint: str | None = None,
     region: str | None = None,
     on_progress: OnProgress | None = None,
 ) -> RestoreResult:
     """Creates a log directory from a point of the backup in a store, and checks every byte of it.
 
-    It takes the newest point, or the last one that is not later than `at`. `directory` must be new or empty. The other
-    arguments are as for `backup`.
+    It takes the newest point, the last one that is not later than `at`, or the one with the number `point`. `directory`
+    must be new or empty. The other arguments are as for `backup`.
 
     Raises BackupError if the restore is refused or fails, and leaves `directory` as it was. It can also raise OSError.
     """
+    if at is not None and point is not None:
+        raise ValueError("give only one of at and point")
     at_ms = None if at is None else timestamp_ms_of("at", at)
     target = Target(os.path.realpath(expand_home(directory)), address)
     if os.path.exists(target.path) and os.listdir(target.path):
@@ -74,9 +77,11 @@ def restore(
     try:
         history = History(address, endpoint=endpoint, region=region)
         sequences, download = history.require_sequences(), Download(history)
+        if point is not None and point not in sequences:
+            raise BackupError(f"{history.address} has the points {sequences[0]} to {sequences[-1]}, but not {point}")
         with target.locked():
             try:
-                header, state = history.read_state(_choose(history, sequences, at_ms))
+                header, state = history.read_state(point or _choose(history, sequences, at_ms))
                 return _restore(header, state, download, target, on_progress or (lambda *_: None))
             except DamagedObjectError as error:
                 raise BackupError(f"{error}. {_offer(history, sequences, download, error.sequence)}") from None

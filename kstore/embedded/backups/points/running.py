@@ -25,6 +25,7 @@ from kstore.embedded.backups.points.layout import (
     DATA,
     POINTS,
     Chain,
+    Current,
     DamagedObjectError,
     Header,
     State,
@@ -70,7 +71,7 @@ class Run:
         self._checked_metadata: object = None
         self._confirmed_s = self._audited_s = self._removal_due_s = -math.inf
         self._may_have_leftovers = False
-        self._clock_offset_ms = self._now_ms() - 1000 * monotonic()
+        self._current = Current()
         history.store.prepare()
         self.result = BackupResult(0, 0, 0)
 
@@ -84,6 +85,7 @@ class Run:
                 has_worked = True
                 if failed_s is not None:
                     logger.warning("%s is current again after %.0f s", self._history.address, monotonic() - failed_s)
+                    self._rarely = RateLimitedLogger(logger, seconds=60)
                 failed_s = None
             except (KstoreError, OSError) as error:
                 if isinstance(error, NotContinuedError) or not (has_worked or isinstance(error, OUTAGES)):
@@ -100,11 +102,6 @@ class Run:
 
     def _remove_or_warn(self) -> None:
         """A store that refuses deletions must not stop the points."""
-        offset_ms = self._now_ms() - 1000 * monotonic()
-        if self._state is not None and offset_ms - self._clock_offset_ms > CHAIN_PART * self._state.keep_ms:
-            logger.warning("the clock has jumped ahead, so old points stay longer in case it is wrong")
-            self._removal_due_s = monotonic() + CHAIN_PART * self._state.keep_ms / 1000
-        self._clock_offset_ms = offset_ms
         try:
             if self._state is not None and monotonic() >= self._removal_due_s:
                 self.remove_expired()
@@ -130,13 +127,22 @@ class Run:
         only once those before it are as old.
         """
         state, now_ms = self._newest(), self._now_ms()
-        oldest_ms = now_ms - (self._keep_ms or state.keep_ms)
+        self._note_time(now_ms, keep_ms := self._keep_ms or state.keep_ms)
+        # After a gap the old points stay for a while, so that a wrong clock can be corrected first.
+        is_in_doubt = 0 <= now_ms - self._current.gap_end_ms < CHAIN_PART * keep_ms
+        oldest_ms = (self._current.gap_start_ms if is_in_doubt else now_ms) - keep_ms
         past = (each for each in state.chains if each.time_ms <= now_ms)
         old = list(takewhile(lambda each: each.time_ms <= oldest_ms, past))
         first = state.chains.index(old[-1]) if old else 0
         if first or (self._may_have_leftovers and state.chains):
             self._history.remove_before(state.chains[first])
             self._state, self._may_have_leftovers = state._replace(chains=state.chains[first:]), False
+
+    def _note_time(self, now_ms: int, keep_ms: int) -> None:
+        last = self._current
+        if last.time_ms and now_ms - last.time_ms > keep_ms / 2:
+            last = last._replace(gap_start_ms=last.time_ms, gap_end_ms=now_ms)
+        self._current = last._replace(time_ms=now_ms)
 
     # --- the store ---
 
@@ -153,7 +159,8 @@ class Run:
         # The first removal also takes the packs of failed attempts at the first point.
         self._audited_s, self._may_have_leftovers = -math.inf, not sequences
         self._header, state = Header(0, 0, 0, 0, 0), State("", DEFAULT_KEEP_MS, (), {}, {}, {})
-        self._sequence = max([*sequences[-1:], history.read_current()[0]])
+        self._current = history.read_current()
+        self._sequence = max([*sequences[-1:], self._current.sequence])
         below = self._sequence + 1
         for sequence in reversed(sequences):
             try:
@@ -234,7 +241,9 @@ class Run:
             sequence, is_full = self._sequence + 1, is_full or length + 1 >= MAX_CHAIN_POINTS
             if is_full:
                 new = new._replace(chains=(*new.chains, Chain(sequence, now_ms)))
-            header = Header(sequence, new.chains[-1].base, now_ms, new.size, sent_bytes)
+            # `--at` needs times in order. A predecessor that is far ahead must not pass on its time, though.
+            time_ms = self._header.time_ms + 1 if 0 < self._header.time_ms - now_ms < new.keep_ms else now_ms
+            header = Header(sequence, new.chains[-1].base, time_ms, new.size, sent_bytes)
             self._state = None  # After an error it is unknown whether the store has the point.
             try:
                 self._history.store.swap(point_key(sequence), encode_point(header, None if is_full else old, new), None)
@@ -243,6 +252,10 @@ class Run:
             self._state, self._header, self._sequence = new, header, sequence
             self._has_whole_chain, self._missing_packs, self._present = True, [], {}
             self._partly_used = partly_used(new.files, new.packs)
+        self._note_time(now_ms, new.keep_ms)
         if monotonic() - self._confirmed_s >= CURRENT_S:
-            self._history.write_current(self._sequence, now_ms)
+            if self._history.is_missing(self._header.base):
+                self._audited_s = -math.inf
+                raise ChangedError(f"{self._history.address}/{point_key(self._header.base)} has been removed")
+            self._history.write_current(self._current._replace(sequence=self._sequence))
             self._confirmed_s = monotonic()

@@ -243,6 +243,40 @@ def test_point_with_a_wrong_time_neither_removes_others_nor_keeps_them_for_ever(
     assert not scene.contains(b"a secret")
 
 
+def test_one_run_with_the_clock_far_ahead_removes_no_point(scene, log):
+    for _ in range(3):
+        log.append("x")
+        scene.back_up(after_ms=7 * HOUR_MS)
+    for after_ms in (1000 * HOUR_MS, HOUR_MS):
+        scene.back_up(after_ms=after_ms)
+    assert len(scene.objects("points")) == 3
+
+
+def test_points_stay_in_order_after_the_clock_has_stepped_back(scene, log, tmp_path):
+    log.append("first")
+    first_ms = scene.back_up(after_ms=2 * HOUR_MS)
+    scene.clock = kstore.ManualClock(first_ms - HOUR_MS)
+    for _ in range(2):
+        log.append("later")
+        scene.back_up()
+    assert len(scene.records(first_ms)) == 1
+    assert kstore.restore(scene.address, tmp_path / "second", point=2).timestamp_ms == first_ms + 1
+    with pytest.raises(kstore.BackupError, match="the points 1 to 3, but not 4"):
+        kstore.restore(scene.address, tmp_path / "none", point=4)
+
+
+def test_running_backup_begins_again_in_an_emptied_store(scene, log, monkeypatch):
+    monkeypatch.setattr(running, "CURRENT_S", 0)
+    run = running.Run([str(scene.source)], History(scene.address, endpoint=None, region=None), None, None)
+    log.append("first")
+    run.make_point()
+    for each in (*scene.objects("data"), *scene.objects("points")):
+        each.unlink()
+    log.append("second")
+    run.make_point()
+    assert scene.records() == list(log)
+
+
 def test_full_store_gets_space_from_the_expired_points(scene, log, monkeypatch):
     def write(store, key, content):
         if key != layout.CURRENT and len(scene.objects("points")) > 2:
