@@ -3,13 +3,16 @@
 A response exists before its size is known, so requests that have begun may exceed the limit. While it is exceeded:
 
 - further requests wait, except those that `NEVER_DELAYED` lists;
-- connections that have sent nothing for `STALL_S` are closed. A client that reads is never closed.
+- connections whose client has taken no byte for `STALL_S` are closed.
 
 The connection that holds most is not counted, because a response of any size must be able to reach its client. The
 connections of other brokers are outside the limit (`Connection.leave_unsent_limit`).
 """
 
 import asyncio
+import fcntl
+import sys
+import termios
 from itertools import islice
 from typing import NamedTuple
 
@@ -49,9 +52,22 @@ NEVER_DELAYED = frozenset(
 
 class Backlog(NamedTuple):
     size: int
-    # The connection has been at `sent_bytes` since `since_s`.
-    sent_bytes: int
+    # The connection has been at `taken_bytes` since `since_s`.
+    taken_bytes: int
     since_s: float
+
+
+def count_taken_bytes(connection: Connection) -> int:
+    """The sent bytes that have left the socket's buffer. With TLS, only a change of the number has a meaning.
+
+    `sent_bytes` alone hides a slow reader, because a socket becomes writable only when a third of its buffer is free,
+    which can be more than 1 MB.
+    """
+    try:
+        buffered = fcntl.ioctl(connection.fd, termios.TIOCOUTQ, bytes(4))
+    except (OSError, ValueError):  # The socket is closed, or the system does not tell.
+        return connection.sent_bytes
+    return connection.sent_bytes - int.from_bytes(buffered, sys.byteorder)
 
 
 class UnsentResponses(UnsentLimit):
@@ -69,8 +85,9 @@ class UnsentResponses(UnsentLimit):
         old = self._backlogs.pop(connection, None)
         self.size += size - (0 if old is None else old.size)
         if size:
-            since_s = old.since_s if old is not None and old.sent_bytes == connection.sent_bytes else self._loop.time()
-            self._backlogs[connection] = Backlog(size, connection.sent_bytes, since_s)
+            taken_bytes = count_taken_bytes(connection)
+            since_s = old.since_s if old is not None and old.taken_bytes == taken_bytes else self._loop.time()
+            self._backlogs[connection] = Backlog(size, taken_bytes, since_s)
         was_exceeded, self.is_exceeded = self.is_exceeded, self._is_over_limit()
         if self.is_exceeded:
             self._schedule_check()
@@ -109,8 +126,8 @@ class UnsentResponses(UnsentLimit):
         now_s = self._loop.time()
         stalled: dict[Connection, int] = {}
         for connection, backlog in self._backlogs.items():
-            if connection.sent_bytes != backlog.sent_bytes:
-                self._backlogs[connection] = Backlog(backlog.size, connection.sent_bytes, now_s)
+            if (taken_bytes := count_taken_bytes(connection)) != backlog.taken_bytes:
+                self._backlogs[connection] = Backlog(backlog.size, taken_bytes, now_s)
             elif now_s - backlog.since_s >= STALL_S:
                 stalled[connection] = backlog.size
         for connection, size in stalled.items():

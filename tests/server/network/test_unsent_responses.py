@@ -40,6 +40,7 @@ class FakeConnection:
         self.unsent = unsent
         self.reason: str | None = None
         self.sent_bytes = 0
+        self.fd = -1
         self.is_held = self.fails_to_close = False
         unsent.on_change(self, size)
 
@@ -112,11 +113,11 @@ def tight_broker(start_broker, monkeypatch):
     return broker
 
 
-def large_request() -> DescribeConfigsRequest:
-    """Its response has about 600 KB."""
+def large_request(count: int = 1000) -> DescribeConfigsRequest:
+    """Its response has about 600 bytes for each resource."""
     resources = [
         DescribeConfigsRequest.DescribeConfigsResource(resource_type=TOPIC_RESOURCE, resource_name=f"{number:0240}")
-        for number in range(1000)
+        for number in range(count)
     ]
     return DescribeConfigsRequest(resources=resources)
 
@@ -141,6 +142,23 @@ def test_many_clients_that_read_are_all_served(tight_broker) -> None:
     clients = [tight_broker.connect() for _ in range(20)]
     with ThreadPoolExecutor(len(clients)) as threads:
         assert list(threads.map(read, clients)) == [[1000] * 3] * len(clients)
+
+
+@pytest.mark.extended
+def test_slow_reader_behind_a_large_socket_buffer_stays_connected(start_broker, monkeypatch) -> None:
+    """The socket takes more bytes only after a third of its buffer is free, which needs longer than STALL_S here."""
+    monkeypatch.setattr(unsent_responses, "STALL_S", 1)
+    broker = start_broker()
+    broker.call(lambda app: setattr(app.listeners.unsent_responses, "limit", 100_000))
+    clients = [broker.connect() for _ in range(2)]
+    for client in clients:
+        client.socket.sendall(frame(large_request(12_000), 4))
+    broker.wait_for(lambda app: app.listeners.unsent_responses.is_exceeded)
+    for _ in range(50):
+        for client in clients:
+            client.socket.recv(20_000)
+        time.sleep(0.05)
+    assert broker.call(lambda app: app.listeners.unsent_responses.is_exceeded)
 
 
 def test_producers_continue_while_other_requests_wait(tight_broker) -> None:
