@@ -177,7 +177,7 @@ def require_same_settings(topic: str, named: Mapping[str, object], present: Mapp
     Besides the keys of topics, the mappings may have sizes such as `partitions`. A named value of None is no wish.
     """
     differences = [
-        f"{name}={present.get(name)} instead of {value}"
+        f"{name}={present[name]} instead of {value}" if name in present else f"no key {name}"
         for name, value in named.items()
         if value is not None and _meaning(name, value) != _meaning(name, present.get(name))
     ]

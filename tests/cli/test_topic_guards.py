@@ -20,6 +20,7 @@ def run(kstore, kstore_broker):
         ("-p 2 -r 1 -c cleanup.policy=delete,compact -c retention.ms=7d -c preallocate=FALSE", None),
         ("-p 3", "partitions=2 instead of 3"),
         ("-c retention.ms=-1", "retention.ms=604800000 instead of -1"),
+        ("-c retention=1", "has no key retention;"),
     ],
 )
 def test_existing_topic_needs_the_named_settings(run, kstore_broker, options, difference):
