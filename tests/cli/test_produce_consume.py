@@ -264,7 +264,7 @@ def test_signal_during_the_last_flush_loses_no_record(
         Connection, "metadata", lambda *_: SimpleNamespace(topics={"t": SimpleNamespace(partitions={})})
     )
     lines = tmp_path / "lines"
-    monkeypatch.setattr("kstore.cli.commands.produce.first_records.FirstRecords.to_await", lambda *_: None)
+    monkeypatch.setattr("kstore.cli.commands.produce.sending.Sending._await", lambda *_: None)
     lines.write_text("x\n" * 3)
     handler = signal.getsignal(signal.SIGINT)
     try:

@@ -84,7 +84,7 @@ def test_stores_and_logins_are_read(check: Check, keys: dict[str, str], reason: 
     [
         (MetaProperties("one", 2), {"node.id": "1"}, "belongs to node 2"),
         (MetaProperties("one", 1, version=0), {}, "in ZooKeeper mode"),
-        (MetaProperties("one", 1), ZOOKEEPER, "would be lost with zookeeper.connect"),
+        (MetaProperties("one", 1), ZOOKEEPER, "kstore cluster join"),
         (MetaProperties("one", 1), {"log.dirs": "data,other"}, "belongs to cluster two"),
         (MetaProperties("one", 1), {"metadata.log.dir": "other"}, "of cluster two"),
         (MetaProperties("one", 1), {"log.dirs": "data,./data"}, "twice"),

@@ -12,9 +12,9 @@ from kstore.cli.terminal.output import count_text
 from kstore.errors import ConfigError
 
 EXAMPLES = """
-kstore forward readings readings -b central:9092                  follow the log until it is stopped
-kstore forward data/orders-0 orders -b central:9092 -e            send a partition of a broker, and exit
-kstore forward readings readings --name gate-7 --config tls.conf  with a name for the ACLs, and a login
+kstore forward readings readings -b central:9092                   follow the log until it is stopped
+kstore forward data/orders-0 orders -b central:9092 -e             send a partition of a broker, and exit
+kstore forward readings readings --name gate-7 --config tls.conf   with a name for the ACLs, and a login
 """
 
 

@@ -42,6 +42,7 @@ def test_unusable_address_is_refused_without_its_secrets(address, options, messa
 def test_only_s3_needs_obstore(monkeypatch, tmp_path):
     monkeypatch.setitem(sys.modules, "obstore", None)
     monkeypatch.delitem(sys.modules, "kstore.client.stores.s3", raising=False)
+    monkeypatch.delattr("kstore.client.stores.s3", raising=False)
     assert open_store(tmp_path.as_uri()).list_folders("") == []
     with pytest.raises(StoreError, match="needs the package obstore"):
         open_store("s3://bucket")

@@ -45,10 +45,16 @@ def test_missing_empty_or_overruled_directory_is_refused(lines: str, defaults: s
         load(f"kstore.defaults={defaults} {lines}")
 
 
-@pytest.mark.parametrize("value", ["", " ", "~/data", "$HOME/data"])
-def test_empty_or_unexpanded_option_is_refused(value: str) -> None:
+@pytest.mark.parametrize("value", [" ", "~/data", "$HOME/data"])
+def test_blank_or_unexpanded_option_is_refused(value: str) -> None:
     with pytest.raises(ConfigError, match=r"^--data-dir: "):
         load_config(parse_arguments(["--data-dir", value]))
+
+
+def test_empty_option_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit, match="2"):
+        parse_arguments(["--data-dir", ""])
+    assert "--data-dir: the path is empty" in capsys.readouterr().err
 
 
 def test_log_dir_counts_as_set() -> None:

@@ -18,8 +18,8 @@ kstore log backup /var/lib/kstore /backup/kstore                  an ordinary lo
 kstore log backup /disk1/kafka /disk2/kafka /backup/kafka         a broker with two directories
 """
 RESTORE_EXAMPLES = """
-kstore log restore s3://bucket/shop /var/lib/kstore                the newest point
-kstore log restore s3://bucket/shop before --at 2027-01-05T09:30Z  the state at that time
+kstore log restore s3://bucket/shop /var/lib/kstore                 the newest point
+kstore log restore s3://bucket/shop before --at 2027-01-05T09:30Z   the state at that time
 """
 POINTS_EXAMPLES = """
 kstore log points s3://bucket/shop
