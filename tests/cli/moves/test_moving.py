@@ -187,7 +187,7 @@ def test_controller_refuses_a_plan_from_metadata_that_still_shows_a_finished_mov
 
     read = cluster_state.State.__init__
     monkeypatch.setattr(cluster_state.State, "__init__", init)
-    monkeypatch.setattr(moving, "spread", lambda current, *_: {**current, ("single", 0): [1, 4]})
+    monkeypatch.setattr(moving, "spread", lambda current, *_, **__: {**current, ("single", 0): [1, 4]})
     refused = ask("cluster", "rebalance", *EXECUTE)
     assert (refused.status, "would have 2" in refused.err, replicas_of(cluster, "single").total()) == (1, True, 4)
 
