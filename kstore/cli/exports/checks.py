@@ -6,7 +6,7 @@ from kstore.cli.admin.changes import NewTopic, create_topics
 from kstore.cli.clients.pool import NoResponseError
 from kstore.cli.clients.refusals import reason
 from kstore.cli.exports.directory import MAIN_FILE, ExportDirectory
-from kstore.cli.exports.journal import part
+from kstore.cli.exports.history import part
 from kstore.cli.exports.model import EDIT_HINT
 from kstore.cli.exports.plan import Left, Plan, TopicPlan
 from kstore.cli.exports.replay import DELETION_ADVICE, check_replayed, has_other_records
@@ -32,7 +32,7 @@ CLUSTER_KEYS = ("zookeeper.connect", "controller.quorum.voters", "controller.quo
 def check_plan(session: Session, directory: ExportDirectory, plan: Plan) -> None:
     """Raises CommandError."""
     facts, target = plan.facts, plan.facts.target
-    if facts.journal.has_store and facts.archives is None and (plan.open_topics or not facts.journal.has_ever_finished):
+    if facts.history.has_store and facts.archives is None and (plan.open_topics or not facts.history.has_ever_finished):
         raise CommandError("this import has begun with --store, and needs it to continue")
     refuse([*topic_conflicts(plan, target.topics), *group_conflicts(plan, target.groups)])
     refuse(_refilled_topics(session, directory, plan))
@@ -80,7 +80,7 @@ def _topic_conflict(plan: Plan, topic: TopicPlan, existing: ExistingTopic) -> st
         if claim.archive_id != topic.archive_id:
             return f"is partly imported from another source ({claim.archive_id or 'the export'})"
         return "is partly imported with fewer partitions" if len(existing.end_offsets) < len(topic.partitions) else None
-    earlier = plan.facts.journal.topics.get(topic.name)
+    earlier = plan.facts.history.topics.get(topic.name)
     if earlier and earlier.topic_id == existing.id and (any(existing.end_offsets) or existing.may_have_archive):
         if topic.archive:
             return "was imported without its archive, for example without --store; `kstore remote restore --as` gets it"
@@ -138,7 +138,7 @@ def _check_internal_topics(session: Session, plan: Plan) -> None:
 
 
 def group_conflicts(plan: Plan, existing: Mapping[str, Group]) -> Iterator[str]:
-    claimed, is_in_use = set(plan.facts.journal.groups), plan.facts.is_in_use
+    claimed, is_in_use = set(plan.facts.history.groups), plan.facts.is_in_use
     for name in sorted(plan.groups.keys() & existing):
         group, wanted = existing[name], plan.groups[name]
         if is_in_use and not wanted.offsets:

@@ -14,7 +14,7 @@ from kstore.cli.exports import writing
 from kstore.cli.exports.archives import IMPORT_MARK
 from kstore.cli.exports.checks import group_conflicts, refuse, topic_conflicts
 from kstore.cli.exports.directory import ExportDirectory
-from kstore.cli.exports.journal import Claim, Entry, append_entry, create_journal, part, read_journal
+from kstore.cli.exports.history import Claim, Entry, append_entry, create_history, part, read_history
 from kstore.cli.exports.model import SavedAcl
 from kstore.cli.exports.plan import Plan, TopicPlan
 from kstore.cli.exports.reading import UNSUPPORTED, read_all_groups, read_offsets
@@ -39,12 +39,12 @@ class Execution:
 
     def __init__(self, session: Session, directory: ExportDirectory, plan: Plan) -> None:
         self._session, self._directory, self._plan, self._facts = session, directory, plan, plan.facts
-        self._known = deepcopy(plan.facts.journal)
+        self._known = deepcopy(plan.facts.history)
 
     def run(self, foreign_archives: list[str]) -> list[str]:
         """Returns what did not come back."""
         topics, facts = self._plan.open_topics, self._facts
-        create_journal(self._session, min(facts.replicas or 3, facts.target.brokers))
+        create_history(self._session, min(facts.replicas or 3, facts.target.brokers))
         self._note(Entry(has_store=facts.archives is not None, foreign_archives=foreign_archives))
         self._create([each for each in topics if not facts.claim_of(each.name)])
         self._restore([each for each in topics if each.archive])
@@ -69,7 +69,7 @@ class Execution:
 
     def _refuse(self, conflicts: Iterable[str]) -> None:
         if found := list(conflicts):
-            stored = read_journal(self._session)[self._facts.export.identity]
+            stored = read_history(self._session)[self._facts.export.identity]
             if (stored.topics, set(stored.groups)) != (self._known.topics, set(self._known.groups)):
                 raise CommandError("another run of this import has overtaken this one; let it end")
             refuse(found)
@@ -109,8 +109,8 @@ class Execution:
     def _replay(self, topics: Sequence[TopicPlan]) -> None:
         if not topics:
             return
-        # The first id in the journal counts, even if another run has written it a moment ago.
-        while (producer_id := read_journal(self._session)[self._facts.export.identity].producer_id) is None:
+        # The first id in the history counts, even if another run has written it a moment ago.
+        while (producer_id := read_history(self._session)[self._facts.export.identity].producer_id) is None:
             self._note(Entry(producer_id=self._session.retry(writing.new_producer_id)))
         for index, topic in enumerate(topics, 1):
             say(f"replaying {topic.name} ({index} of {len(topics)})")
@@ -153,7 +153,7 @@ class Execution:
         """True for an offset from the time when a topic that this run has filled was empty, or had its old records."""
         topic, facts = self._plan.topics.get(name), self._facts
         # A run lists its parts after it has set the offsets. From then on, a client may have advanced them.
-        was_set = facts.claim_of(name) is not None and part("topic", name) in (facts.journal.begun or ())
+        was_set = facts.claim_of(name) is not None and part("topic", name) in (facts.history.begun or ())
         return topic is not None and not topic.left and (offset == 0 or (facts.target.is_source and not was_set))
 
     def _create_acls(self) -> list[str]:

@@ -8,7 +8,7 @@ from kstore._native.batches.record import Record
 from kstore.cli.clients.survey import Survey
 from kstore.cli.exports import reading, replacing
 from kstore.cli.exports.directory import ExportDirectory
-from kstore.cli.exports.journal import read_journal
+from kstore.cli.exports.history import read_history
 from kstore.cli.exports.model import UNSAVED_TOPICS, Commit, Export, SavedGroup, SavedRecords, SavedTopic
 from kstore.cli.exports.session import Session
 from kstore.cli.exports.settings import CHOSEN_RETENTION, DEFAULT_REPLICAS, INHERITED_KEYS, MIN_ISR, RETENTION
@@ -69,7 +69,7 @@ def _warn_of_omissions(previous: Export, export: Export) -> None:
 
 
 def _read_cluster(session: Session) -> Export:
-    client, imports = session.client, read_journal(session).values()
+    client, imports = session.client, read_history(session).values()
     if not all(each.is_finished for each in imports):
         warn("an import into this cluster has not finished, so the export may lack parts, and have temporary settings")
 

@@ -11,7 +11,7 @@ from kstore.cli.exports.batches import Measured, measure
 from kstore.cli.exports.checks import check_plan
 from kstore.cli.exports.directory import MAIN_FILE, ExportDirectory
 from kstore.cli.exports.execution import Execution
-from kstore.cli.exports.journal import Journal, part, read_journal
+from kstore.cli.exports.history import ImportHistory, part, read_history
 from kstore.cli.exports.model import Export
 from kstore.cli.exports.plan import Facts, make_plan
 from kstore.cli.exports.report import (
@@ -46,16 +46,16 @@ def import_cluster(
 ) -> None:
     with _advising("Nothing was changed"):
         export, records = _read_export(directory)
-        journal = (imports := read_journal(session)).pop(export.identity, Journal())
+        history = (imports := read_history(session)).pop(export.identity, ImportHistory())
         for other in (identity for identity, each in imports.items() if not each.is_finished):
             warn(f"the import of the export {other} has not finished, and only that export can continue it")
-        archives = None if store is None else _read_store(store, session.survey, export, journal)
+        archives = None if store is None else _read_store(store, session.survey, export, history)
         target = read_target(session, export, {*export.topics, *(archives.chosen if archives else ())})
-        plan = make_plan(Facts(export, records, archives, target, journal, replicas))
+        plan = make_plan(Facts(export, records, archives, target, history, replicas))
         if plan.is_done:
             say("This export was already imported, so nothing was changed.")
             show_departures(plan)
-            losses = list(dict.fromkeys([*(journal.losses or ()), *unsupported_parts(plan)]))
+            losses = list(dict.fromkeys([*(history.losses or ()), *unsupported_parts(plan)]))
             _show_end(directory, export, losses, target.users)
             return
         check_plan(session, directory, plan)
@@ -92,17 +92,17 @@ def _read_export(directory: ExportDirectory) -> tuple[Export, dict[str, Measured
     return export, {name: measure(directory, export, name) for name, each in export.topics.items() if each.records}
 
 
-def _read_store(store: Store, survey: Survey, export: Export, journal: Journal) -> Archives:
+def _read_store(store: Store, survey: Survey, export: Export, history: ImportHistory) -> Archives:
     """The user may have deleted the old archives since an earlier run has restored them."""
     check_cluster(store, survey)
-    finished = {name: each for name, each in journal.topics.items() if part("topic", name) in journal.done}
+    finished = {name: each for name, each in history.topics.items() if part("topic", name) in history.done}
     survivors = surviving_topics(survey, export)
     settled = {name for name, each in finished.items() if each.archive_id} | survivors
     if is_initialized(store, export.cluster_id):
         has_same_id = survey.cluster_id == export.cluster_id != DEFAULT_CLUSTER_ID  # All containers have that one.
         live_ids = set(survey.topic_ids.values())
         return find_archives(store, export, live_ids, settled, is_source=bool(survivors), has_same_id=has_same_id)
-    unneeded = settled | finished.keys() if journal.has_store else settled
+    unneeded = settled | finished.keys() if history.has_store else settled
     if any(each.is_tiered for name, each in export.topics.items() if name not in unneeded):
         raise CommandError(
             f"{store.address} is not the store of the saved cluster, {export.cluster_id}. Check the address, or leave"

@@ -17,8 +17,8 @@ from kstore.errors import KafkaError
 from kstore.remote.names import parse_topic_id
 
 VERSION = 1
-JOURNAL_TOPIC = "__kstore_imports"
-UNSAVED_TOPICS = INTERNAL_TOPICS | {tiered.KAFKAS_TOPIC, JOURNAL_TOPIC}
+HISTORY_TOPIC = "__kstore_imports"
+UNSAVED_TOPICS = INTERNAL_TOPICS | {tiered.KAFKAS_TOPIC, HISTORY_TOPIC}
 RECORDS_FILE = re.compile(r"records-[A-Za-z0-9._-]+-[0-9a-f]{16}\.jsonl")
 EDIT_HINT = 'after a deliberate edit, set "checksum" to null'
 

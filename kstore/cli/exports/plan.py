@@ -10,7 +10,7 @@ from kstore.cli.archives.restore import CLOSED_TO_PRODUCERS
 from kstore.cli.exports import settings
 from kstore.cli.exports.archives import Archive, Archives, Extent, Skip
 from kstore.cli.exports.batches import Measured
-from kstore.cli.exports.journal import Claim, Journal, part
+from kstore.cli.exports.history import Claim, ImportHistory, part
 from kstore.cli.exports.model import (
     Commit,
     Export,
@@ -25,7 +25,7 @@ from kstore.cli.exports.model import (
 from kstore.cli.exports.target import Target
 from kstore.cluster.quotas.entity import Entity
 
-# Release 0.7 wrote these words into the losses in its journal.
+# Release 0.7 wrote these words into the losses in its history.
 NO_AUTHORIZER = "because this cluster has no authorizer"
 
 
@@ -38,7 +38,7 @@ class Facts:
     archives: Archives | None
     target: Target
     # The work of earlier runs.
-    journal: Journal
+    history: ImportHistory
     # The option --replicas.
     replicas: int | None
 
@@ -49,14 +49,14 @@ class Facts:
 
     def claim_of(self, topic: str) -> Claim | None:
         """A claim ends with the deletion of its topic, or when a run has finished it."""
-        claim, existing = self.journal.topics.get(topic), self.target.topics.get(topic)
-        is_open = part("topic", topic) not in self.journal.done
+        claim, existing = self.history.topics.get(topic), self.target.topics.get(topic)
+        is_open = part("topic", topic) not in self.history.done
         return claim if is_open and claim and existing and claim.topic_id == existing.id else None
 
     @property
     def is_in_use(self) -> bool:
         """True if the application may have changed the cluster since the export. The import then only adds to it."""
-        return self.target.is_source or self.journal.has_ever_finished
+        return self.target.is_source or self.history.has_ever_finished
 
 
 class Left(Enum):
@@ -108,7 +108,7 @@ class Plan:
     groups: dict[str, SavedGroup]
     quotas: list[SavedQuota]
     acls: list[SavedAcl]
-    # The parts that no earlier run has finished, for the journal.
+    # The parts that no earlier run has finished, for the history.
     parts: set[str]
 
     @property
@@ -117,14 +117,14 @@ class Plan:
 
     @property
     def is_done(self) -> bool:
-        return self.facts.journal.is_finished and not self.parts
+        return self.facts.history.is_finished and not self.parts
 
 
 class _Parts:
     """Collects the parts that no earlier run has finished."""
 
-    def __init__(self, journal: Journal) -> None:
-        self._done = journal.done
+    def __init__(self, history: ImportHistory) -> None:
+        self._done = history.done
         self.open: set[str] = set()
 
     def take(self, *description: object, is_unlisted: bool = False) -> bool:
@@ -136,7 +136,7 @@ class _Parts:
 
 
 def make_plan(facts: Facts) -> Plan:
-    export, target, parts = facts.export, facts.target, _Parts(facts.journal)
+    export, target, parts = facts.export, facts.target, _Parts(facts.history)
     names = sorted({*export.topics, *(facts.archives.chosen if facts.archives else ())})
     saved_replicas = [settings.replicas_of(each, target.default_replicas) for each in export.topics.values()]
     usual_replicas = median_high(saved_replicas or [min(3, target.brokers)])
@@ -182,9 +182,9 @@ def _plan_topic(facts: Facts, name: str, usual_replicas: int) -> TopicPlan:
 
 
 def _reason_to_leave(facts: Facts, name: str, archive: Archive | None, records: SavedRecords | None) -> Left | None:
-    claim, existing = facts.journal.topics.get(name), facts.target.topics.get(name)
+    claim, existing = facts.history.topics.get(name), facts.target.topics.get(name)
     has_records = records is not None and any(each.end_offset for each in facts.records[name].partitions)
-    if part("topic", name) in facts.journal.done:
+    if part("topic", name) in facts.history.done:
         if claim and claim.archive_id is None and (archive or (has_records and not _was_replayed(facts, name))):
             return None
         if existing is None or (claim and claim.topic_id != existing.id):
@@ -201,9 +201,9 @@ def _reason_to_leave(facts: Facts, name: str, archive: Archive | None, records: 
 
 def _was_replayed(facts: Facts, name: str) -> bool:
     """False if the finished run had an edited export with other records, or none."""
-    if _records_part(facts, name) in facts.journal.done:
+    if _records_part(facts, name) in facts.history.done:
         return True
-    unlisted, existing = facts.journal.unlisted, facts.target.topics.get(name)
+    unlisted, existing = facts.history.unlisted, facts.target.topics.get(name)
     count = sum(each.end_offset for each in facts.records[name].partitions)
     if unlisted is None or (claim := unlisted.topics.get(name)) is None:
         return False
@@ -217,7 +217,7 @@ def _left(facts: Facts, name: str, left: Left, records: SavedRecords | None) -> 
         return TopicPlan(name, saved, None, None, [], 0, {}, {}, [], keeps_offsets=False, left=left)
     source_id, ends = existing.id, existing.end_offsets
     if left is Left.IMPORTED:
-        source_id, ends = facts.journal.topics[name].archive_id or "", facts.journal.topics[name].archive_ends
+        source_id, ends = facts.history.topics[name].archive_id or "", facts.history.topics[name].archive_ends
     if left is Left.KEPT or source_id:
         records, saved_ends = None, dict(enumerate(saved.end_offsets))
         is_local = left is Left.KEPT and not existing.may_have_archive
@@ -252,7 +252,7 @@ def _created(facts: Facts, name: str, records: SavedRecords | None) -> tuple[lis
 
 
 def _plan_group(facts: Facts, name: str, topics: Mapping[str, TopicPlan], parts: _Parts) -> SavedGroup:
-    saved, unlisted = facts.export.groups[name], facts.journal.unlisted
+    saved, unlisted = facts.export.groups[name], facts.history.unlisted
     was_claimed = unlisted is not None and name in unlisted.groups
     offsets = {}
     for topic in (topics[each] for each in saved.offsets if each in topics and topics[each].left is not Left.DELETED):
@@ -294,7 +294,7 @@ def _plan_quotas(facts: Facts, parts: _Parts) -> Iterator[SavedQuota]:
         limits = {
             key: value
             for key, value in quota.limits.items()
-            if parts.take("quota", quota.entity, key, is_unlisted=facts.journal.unlisted is not None)
+            if parts.take("quota", quota.entity, key, is_unlisted=facts.history.unlisted is not None)
             if key not in present.get(Entity.of(quota.entity), ())
         }
         if limits:
@@ -304,7 +304,7 @@ def _plan_quotas(facts: Facts, parts: _Parts) -> Iterator[SavedQuota]:
 def _plan_acls(facts: Facts, parts: _Parts) -> list[SavedAcl]:
     if facts.target.acls is None:
         return []
-    unlisted, present = facts.journal.unlisted, set(facts.target.acls if facts.is_in_use else ())
+    unlisted, present = facts.history.unlisted, set(facts.target.acls if facts.is_in_use else ())
     were_set = unlisted is not None and not any(NO_AUTHORIZER in each for each in unlisted.losses or ())
     taken = [each for each in facts.export.acls if parts.take("acl", astuple(each), is_unlisted=were_set)]
     return [each for each in taken if each not in present]

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 
 from kstore.cli.clients.survey import Survey
 from kstore.cli.exports.directory import PREVIOUS_DIRECTORY, ExportDirectory
-from kstore.cli.exports.journal import read_journal
+from kstore.cli.exports.history import read_history
 from kstore.cli.exports.model import Export, has_shrunk
 from kstore.cli.exports.reading import hidden_topics, read_offsets
 from kstore.cli.exports.session import Session
@@ -41,7 +41,7 @@ def check_ids(directory: ExportDirectory, previous: Export, survey: Survey) -> N
 
 def check_imports(session: Session, directory: ExportDirectory, previous: Export) -> None:
     """Refuses to drop an export that an unfinished import still needs. The cluster has only a part of its records."""
-    unfinished = {identity for identity, each in read_journal(session).items() if not each.is_finished}
+    unfinished = {identity for identity, each in read_history(session).items() if not each.is_finished}
     if not unfinished:
         return
     for export in (previous, ExportDirectory(str(directory.path / PREVIOUS_DIRECTORY)).read()):

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import zip_longest
 
 from kstore.cli.exports.archives import Skip
-from kstore.cli.exports.journal import part
+from kstore.cli.exports.history import part
 from kstore.cli.exports.model import Export, SavedAcl
 from kstore.cli.exports.plan import NO_AUTHORIZER, Left, Plan, TopicPlan
 from kstore.cli.terminal.output import Column, count_text, offsets_texts, one_line, print_table, some_of

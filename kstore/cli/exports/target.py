@@ -9,7 +9,7 @@ from kstore.cli.clients.broker_connection import UnsupportedRequestError
 from kstore.cli.clients.refusals import PermanentError, refusal
 from kstore.cli.clients.survey import Survey
 from kstore.cli.exports import reading
-from kstore.cli.exports.model import JOURNAL_TOPIC, Export, SavedAcl, SavedQuota, Settings
+from kstore.cli.exports.model import HISTORY_TOPIC, Export, SavedAcl, SavedQuota, Settings
 from kstore.cli.exports.session import Session
 from kstore.cli.inspection.groups import SHARE_VERSIONS, Group
 from kstore.cli.inspection.offsets import offsets_at
@@ -21,7 +21,7 @@ from kstore.model import uuid_to_text
 from kstore.protocol.messages.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
 
 # The name of a topic or a group in requests that create nothing.
-PROBE = f"{JOURNAL_TOPIC}-probe"
+PROBE = f"{HISTORY_TOPIC}-probe"
 
 
 class ExistingTopic(NamedTuple):

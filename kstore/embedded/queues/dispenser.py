@@ -9,6 +9,7 @@ from contextlib import suppress
 from time import monotonic
 
 from kstore._native.batches.record import Record
+from kstore._native.queues.change_file import last_record
 from kstore._native.queues.deliveries import (
     ACCEPT,
     ACKNOWLEDGED,
@@ -20,7 +21,6 @@ from kstore._native.queues.deliveries import (
     Change,
     merged,
 )
-from kstore._native.queues.journal import last_record
 from kstore._native.queues.workers import Lease
 from kstore.clock import Clock
 from kstore.embedded.queues.counting import (

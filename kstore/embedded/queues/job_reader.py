@@ -9,7 +9,7 @@ from itertools import chain
 
 from kstore._native.batches.record import Record
 from kstore._native.library.cursor_commit import checksum_of
-from kstore._native.queues.journal import last_record
+from kstore._native.queues.change_file import last_record
 from kstore.embedded.queues.queue_file import QueueFile
 from kstore.embedded.queues.settings import Settings
 from kstore.embedded.reading.places import progress_from, stored_at

@@ -1,4 +1,4 @@
-"""The file of a queue: a header, a snapshot, and the changes since then (`_native/queues/journal.pyx`).
+"""The file of a queue: a header, a snapshot, and the changes since then (`_native/queues/change_file.pyx`).
 
     header   kstore-queue 1 orders-0 40            262144  \\n [ CRC-32: 4 ]
              format         log      start offset  size
@@ -21,8 +21,8 @@ from contextlib import contextmanager, suppress
 from difflib import get_close_matches
 from shlex import quote
 
+from kstore._native.queues.change_file import ENTRY_SIZE, last_record
 from kstore._native.queues.deliveries import ACQUIRED, ARCHIVED, AVAILABLE, Change, Deliveries
-from kstore._native.queues.journal import ENTRY_SIZE, last_record
 from kstore._native.queues.workers import Worker
 from kstore._native.storage.new_files import open_file
 from kstore._native.system import calls
@@ -229,7 +229,7 @@ class QueueFile(Guard, StoredQueue):
 
     def close(self) -> None:
         """A worker that has this object's lock may be waiting for the call that this one has interrupted."""
-        for monitor in (self.interrupted_journal(), self.inner):
+        for monitor in (self.interrupted_file(), self.inner):
             if monitor is not None and monitor.postpone(self.close):
                 return
         self.run_to_end(lambda: self.run_locked(self._close))

@@ -10,8 +10,8 @@ from typing import NamedTuple, Self
 from zlib import crc32
 
 from kstore._native.library.cursor_commit import checksum_of
+from kstore._native.queues.change_file import ENTRY_SIZE, ChangeFile, encode_entries, last_record
 from kstore._native.queues.deliveries import ACKNOWLEDGED, Change, Deliveries, merged
-from kstore._native.queues.journal import ENTRY_SIZE, JournalCore, encode_entries, last_record
 from kstore.embedded.reading.cursor_file import Place
 from kstore.embedded.reading.places import check_place, command_for, is_replaced, lost_offset_of, place_at, readable_at
 from kstore.embedded.reading.source import Source
@@ -43,9 +43,9 @@ class DamagedHeaderError(QueueError):
     """Nothing of the file can be used."""
 
 
-class StoredQueue(JournalCore):
+class StoredQueue(ChangeFile):
     def __init__(self, path: str, log: Source, new_deliveries: Callable[[int], Deliveries]) -> None:
-        JournalCore.__init__(self, path)
+        ChangeFile.__init__(self, path)
         self._log = log
         self._log_name = str(log._topic_partition).encode()
         self._new_deliveries = new_deliveries

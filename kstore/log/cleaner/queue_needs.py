@@ -6,8 +6,8 @@ a write in progress only hides the newest entries, and so lowers the result. Any
 
 from contextlib import suppress
 
+from kstore._native.queues.change_file import ChangeFile
 from kstore._native.queues.deliveries import Deliveries
-from kstore._native.queues.journal import JournalCore
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.recoveries import losses_since, read_recoveries
 from kstore.log.storage.reader_files import (
@@ -45,7 +45,7 @@ def _needed_offset(log: PartitionLog, path: str) -> int:
             return 0 if path.endswith(QUEUE_SUFFIX) or content.startswith(QUEUE_MAGIC) else LONG_MAX
         if header[2] != str(log.topic_partition).encode():
             return LONG_MAX
-        queue = JournalCore(path)  # type: ignore[abstract]  # It is never `run`.
+        queue = ChangeFile(path)  # type: ignore[abstract]  # It is never `run`.
         queue.begin(Deliveries(int(header[3]), max_deliveries=1), content, header.end(), int(header[4]))
         sync_readers([path])  # A power cut must not bring back jobs whose records are gone.
         # New jobs have the offsets of lost records, which the queue finds out when it is next used.

@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 from confluent_kafka import Consumer
 
-from kstore.cli.exports import execution, journal
+from kstore.cli.exports import execution, history
 from kstore.cli.exports.reading import read_group_settings
 from tests.cli.exports.sites import EXPORT, IMPORT, WITH_ACLS, edit, import_edited, numbered, saved
 from tests.judge.java import wait_until
@@ -18,12 +18,12 @@ TIMEOUT_KEY = "consumer.session.timeout.ms"
 
 @pytest.fixture(params=["this release", "0.7"])
 def first_run(request):
-    """Imports an edited copy. Release 0.7 did not list the parts of a run in the journal."""
+    """Imports an edited copy. Release 0.7 did not list the parts of a run in the history."""
 
     def run(site, change):
         with pytest.MonkeyPatch.context() as patch:
             if request.param == "0.7":
-                patch.setattr(execution, "append_entry", lambda *arguments: journal.append_entry(*arguments[:3]))
+                patch.setattr(execution, "append_entry", lambda *arguments: history.append_entry(*arguments[:3]))
             return import_edited(site, change)
 
     return run

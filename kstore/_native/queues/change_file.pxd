@@ -5,7 +5,7 @@ from kstore._native.queues.deliveries cimport Change, Deliveries
 from kstore._native.storage.file cimport FileHandle
 
 
-cdef class JournalCore(Monitor):
+cdef class ChangeFile(Monitor):
     cdef readonly str path
     cdef bytes encoded_path
     # None while the file is not open.
@@ -28,7 +28,7 @@ cdef class JournalCore(Monitor):
     # The number of writes of this object.
     cdef readonly int64_t writes
 
-    cpdef JournalCore interrupted_journal(self)
+    cpdef ChangeFile interrupted_file(self)
     cdef int lock(self) except -1
     cdef int lock_and_update(self) except -1
     cdef bint catch_up(self) except -1

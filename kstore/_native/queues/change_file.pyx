@@ -82,11 +82,11 @@ cdef bint is_zero(const uint8_t *p, Py_ssize_t size) noexcept:
     return size <= 0 or (p[0] == 0 and memcmp(p, p + 1, size - 1) == 0)
 
 
-# The journals in whose `run` a thread is.
+# The files in whose `run` a thread is.
 cdef set running = set()
 
 
-cdef class JournalCore(Monitor):
+cdef class ChangeFile(Monitor):
     def __init__(self, str path not None):
         self.path, self.encoded_path = path, os.fsencode(path)
 
@@ -95,7 +95,7 @@ cdef class JournalCore(Monitor):
 
         Signal handlers run at once. After any exception the state is loaded again, because it may be ahead of the file.
         """
-        if running and self.interrupted_journal() is not None:
+        if running and self.interrupted_file() is not None:
             raise self.reentrant_error()
         self.enter()
         self.is_busy = True
@@ -117,9 +117,9 @@ cdef class JournalCore(Monitor):
             if self.postponed:
                 self.run_postponed()
 
-    cpdef JournalCore interrupted_journal(self):
+    cpdef ChangeFile interrupted_file(self):
         """The object of the same file in whose `run` this thread is, or None. All others have to wait for it."""
-        cdef JournalCore other
+        cdef ChangeFile other
         for other in running:
             if other.is_busy and other.mutex.is_owned() and other.path == self.path:
                 return other

@@ -14,7 +14,7 @@ from dataclasses import asdict, dataclass, field
 from hashlib import sha256
 
 from kstore.cli.admin.changes import NewTopic, produce
-from kstore.cli.exports.model import JOURNAL_TOPIC
+from kstore.cli.exports.model import HISTORY_TOPIC
 from kstore.cli.exports.reading import read_offsets, read_records
 from kstore.cli.exports.session import Session
 from kstore.cli.exports.typed_json import from_json
@@ -55,7 +55,7 @@ class Entry:
 
 
 @dataclass
-class Journal(Entry):
+class ImportHistory(Entry):
     """The sum of the steps. `is_finished` is that of the latest run."""
 
     has_ever_finished: bool = False
@@ -83,34 +83,34 @@ class Journal(Entry):
 
 
 def part(*description: object) -> str:
-    """The short name under which the journal lists a part of an export."""
+    """The short name under which the history lists a part of an export."""
     return sha256(json.dumps(description, sort_keys=True).encode()).hexdigest()[:16]
 
 
-def read_journal(session: Session) -> defaultdict[str, Journal]:
+def read_history(session: Session) -> defaultdict[str, ImportHistory]:
     """By the identity of the export. Raises CommandError."""
-    imports: defaultdict[str, Journal] = defaultdict(Journal)
-    if JOURNAL_TOPIC not in session.survey.topics:
+    imports: defaultdict[str, ImportHistory] = defaultdict(ImportHistory)
+    if HISTORY_TOPIC not in session.survey.topics:
         return imports
-    bounds = session.retry(read_offsets, [JOURNAL_TOPIC])[JOURNAL_TOPIC][0]
-    for record in read_records(session, (JOURNAL_TOPIC, 0), bounds.first_offset, bounds.end_offset):
+    bounds = session.retry(read_offsets, [HISTORY_TOPIC])[HISTORY_TOPIC][0]
+    for record in read_records(session, (HISTORY_TOPIC, 0), bounds.first_offset, bounds.end_offset):
         try:
             listed = dict(record.headers).get(PARTS_HEADER)
             parts = None if listed is None else listed.decode().split()
             imports[(record.key or b"").decode()].add(from_json(Entry, record.json()), parts)
         except ValueError as error:
             raise CommandError(
-                f"offset {record.offset} of {JOURNAL_TOPIC} is not the note of an import ({error}). If a newer kstore"
+                f"offset {record.offset} of {HISTORY_TOPIC} is not the note of an import ({error}). If a newer kstore"
                 " has written it, use that one. Otherwise delete that topic, and repeat no earlier import afterwards"
             ) from None
     return imports
 
 
-def create_journal(session: Session, replicas: int) -> None:
-    session.retry(create_missing, [NewTopic(JOURNAL_TOPIC, 1, replicas, SETTINGS)])
+def create_history(session: Session, replicas: int) -> None:
+    session.retry(create_missing, [NewTopic(HISTORY_TOPIC, 1, replicas, SETTINGS)])
 
 
 def append_entry(session: Session, identity: str, entry: Entry, parts: Collection[str] | None = None) -> None:
     """A retry may write it twice, which does no harm."""
     headers = [] if parts is None else [(PARTS_HEADER, " ".join(sorted(parts)).encode())]
-    session.retry(produce, JOURNAL_TOPIC, 0, identity.encode(), json.dumps(asdict(entry)).encode(), headers)
+    session.retry(produce, HISTORY_TOPIC, 0, identity.encode(), json.dumps(asdict(entry)).encode(), headers)
