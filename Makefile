@@ -117,7 +117,7 @@ test-slow: judges ## the tests that CI leaves out, except those of `make wheel-t
 
 # Stored records, groups and certificates get older every day, and their tests must not notice. TESTS= selects others.
 TESTS ?= tests/promises $(shell grep -rlE --include 'test_*.py' --exclude-dir promises 'tests\.(golden|promises)' tests) \
-    tests/security/test_stores.py tests/security/test_same_as_java.py tests/server/authentication tests/fuzz/test_handshakes.py
+    tests/security/test_key_stores.py tests/security/test_same_as_java.py tests/server/authentication tests/fuzz/test_handshakes.py
 
 test-later: judges ## the tests with stored data or certificates, with the clock set forward: DAYS=n
 	@$(PYTHON) tests/setup/prepare.py faketime

@@ -6,8 +6,8 @@ from typing import NamedTuple
 
 from kstore.errors import ConfigError
 from kstore.security.jaas import Login, check_modules, login_of, parse_module, read_section, system_properties
+from kstore.security.key_stores import with_java_trust_store
 from kstore.security.sasl import check_mechanism
-from kstore.security.stores import with_java_trust_store
 from kstore.security.tls import TlsConfig
 
 JAAS = "sasl.jaas.config"

@@ -5,7 +5,7 @@ one that was replaced long ago.
 """
 
 from kstore.security.certificate import Certificate
-from kstore.security.stores import KeyStore, TrustStore
+from kstore.security.key_stores import KeyStore, TrustStore
 
 DAY_MS = 24 * 60 * 60 * 1000
 WARNING_MS = 14 * DAY_MS

@@ -12,8 +12,8 @@ from contextlib import suppress
 from kstore._native.system import calls
 from kstore.errors import ConfigError
 from kstore.security.cipher_suites import Warn, restrict
+from kstore.security.key_stores import KEY, KEYSTORE, TRUSTSTORE, read_key_store, read_trust_store
 from kstore.security.libssl import announce_authorities, disable_session_cache, warn_if_unreachable
-from kstore.security.stores import KEY, KEYSTORE, TRUSTSTORE, read_key_store, read_trust_store
 
 log = logging.getLogger(__name__)
 

@@ -4,11 +4,11 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from kstore.server.access.authorizer import Authorizer
-from kstore.server.access.stores import UserStore
+from kstore.server.access.registries import UserRegistry
 from kstore.server.core_context import CoreContext
 from kstore.server.metadata.kept_arrays import KeptArrays
 from kstore.server.quotas.client_quotas import ClientQuotas
-from kstore.server.quotas.store import QuotaStore
+from kstore.server.quotas.registry import QuotaRegistry
 
 if TYPE_CHECKING:
     from kstore.server.expiring_certificates import ExpiringCertificates
@@ -28,7 +28,7 @@ class Context(CoreContext):
         "kept_arrays",
         "log_dir_moves",
         "on_users_changed",
-        "quota_store",
+        "quota_registry",
         "quotas",
         "shares",
         "tiering",
@@ -46,13 +46,13 @@ class Context(CoreContext):
     log_dir_moves: "LogDirMoves"
     # Closes the connections of deleted users.
     on_users_changed: Callable[[], None]
-    quota_store: QuotaStore
+    quota_registry: QuotaRegistry
     quotas: ClientQuotas
     shares: "Shares"
     # None without the address of a store.
     tiering: "Tiering | None"
     transactions: "TransactionCoordinator"
-    users: UserStore
+    users: UserRegistry
 
     @property
     def archives(self) -> "Tiering":

@@ -14,7 +14,7 @@ from kstore.errors import ConfigError
 from kstore.security.certificate import Certificate
 from kstore.security.expiry import DAY_MS, find_expiring
 from kstore.security.jaas import system_properties
-from kstore.security.stores import (
+from kstore.security.key_stores import (
     KEY_PASSWORD,
     KEYSTORE,
     TRUSTSTORE,

@@ -12,6 +12,7 @@ from kstore.errors import ConfigError, SaslAuthenticationError
 from kstore.security.authority import create_authority, issue
 from kstore.security.certificate import parse_certificate
 from kstore.security.jaas import Login, parse_module, parse_sections
+from kstore.security.key_stores import CHAIN, KEY, read_key_store
 from kstore.security.oauth.mechanism import BearerServer
 from kstore.security.oauth.settings import KeySource, SignedRules
 from kstore.security.oauth.signing_keys import parse_key_set
@@ -19,7 +20,6 @@ from kstore.security.oauth.tokens import validate_signed
 from kstore.security.principal_mapping import PrincipalMapping
 from kstore.security.sasl import PlainServer, SaslClient, ScramServer
 from kstore.security.scram_credential import ScramCredential
-from kstore.security.stores import CHAIN, KEY, read_key_store
 
 # Seeds, parser, and the errors with which it may refuse.
 Parts = tuple[list[bytes], Callable[[bytes], object], tuple[type[Exception], ...]]

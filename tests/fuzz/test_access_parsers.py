@@ -6,7 +6,7 @@ import random
 import pytest
 
 from kstore.cluster.zk import znodes
-from kstore.cluster.zk.stores import acl_znodes, user_znodes
+from kstore.cluster.zk.registries import acl_znodes, user_znodes
 from kstore.errors import CorruptMetadataError
 from kstore.security.scram_credential import ScramCredential
 from tests.server.access.scene import acl

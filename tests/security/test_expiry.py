@@ -4,7 +4,7 @@ import pytest
 
 from kstore.security.certificate import Certificate
 from kstore.security.expiry import DAY_MS, MAX_OWN_AUTHORITIES, find_expiring
-from kstore.security.stores import KeyStore, TrustStore
+from kstore.security.key_stores import KeyStore, TrustStore
 
 
 def certificate(subject: str, days: int, issuer: str = "") -> Certificate:

@@ -7,7 +7,7 @@ import pytest
 
 from kstore.cli.clients.librdkafka_file import with_jks_as_pem
 from kstore.errors import ConfigError
-from kstore.security.stores import (
+from kstore.security.key_stores import (
     KEY_PASSWORD,
     KEYSTORE,
     KEYSTORE_PASSWORD,

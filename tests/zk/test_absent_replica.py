@@ -3,7 +3,7 @@
 import pytest
 from kazoo.client import KazooClient
 
-from kstore.cluster.zk.stores.acl_znodes import acls_json
+from kstore.cluster.zk.registries.acl_znodes import acls_json
 from tests.chaos.cluster import eventually
 from tests.fix_broker import Client
 from tests.judge.java import free_port

@@ -8,11 +8,11 @@ from kazoo.client import KazooClient
 from kazoo.security import make_digest_acl
 
 from kstore.cli.main import main
-from kstore.cluster.zk.stores.acl_znodes import acls_json
+from kstore.cluster.zk.registries.acl_znodes import acls_json
 from kstore.errors import CorruptMetadataError
 from kstore.model import BEYOND_LOG_END
 from kstore.replica.partition import DEBUGGING_CONSUMER
-from kstore.server.backends.zookeeper.stores.change_listener import ChangeListener
+from kstore.server.backends.zookeeper.registries.change_listener import ChangeListener
 from tests.chaos.cluster import eventually
 from tests.fix_broker import batch
 from tests.judge.java import free_port

@@ -17,7 +17,7 @@ cdef class Grants:
     def __init__(self, authorizer, action):
         self.authorizer = authorizer
         self.action = action
-        self.rules = authorizer.acl_store().rules if authorizer.is_enabled else None
+        self.rules = authorizer.acl_registry().rules if authorizer.is_enabled else None
         self.allowed = set()
 
     cdef bint allows(self, Request request, str name) except -1:

@@ -9,8 +9,8 @@ from kstore.cli.clients.zookeeper import in_session
 from kstore.cli.terminal.errors import CommandError
 from kstore.cluster.access.records import credential_records
 from kstore.cluster.access.users import CredentialChanges
+from kstore.cluster.zk.registries.user_znodes import UserZnodes
 from kstore.cluster.zk.session import ZkSession
-from kstore.cluster.zk.stores.user_znodes import UserZnodes
 from kstore.errors import DirectoryInUseError, KstoreError
 from kstore.server.app import open_logs
 from kstore.server.backends.standalone.metadata_dir import open_metadata

@@ -17,7 +17,7 @@ from kstore.client.stores.archive_files import with_new_write_id
 from kstore.client.stores.catalog import ArchivedTopic, topics_of
 from kstore.client.stores.initializing import require_initialized
 from kstore.client.stores.opening import open_store
-from kstore.client.stores.store import Store
+from kstore.client.stores.store import ObjectStore
 from kstore.cluster import tiered
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
@@ -77,7 +77,7 @@ def adopt(config: ServerConfig, *, keep: str | None, allows_missing: bool = Fals
 
 
 class Adoption:
-    def __init__(self, config: ServerConfig, store: Store, opened: ExitStack) -> None:
+    def __init__(self, config: ServerConfig, store: ObjectStore, opened: ExitStack) -> None:
         self._store, self._now_ms = store, SystemClock().now_ms()
         self._logs = open_logs(config)
         opened.callback(self._logs.close_handles)

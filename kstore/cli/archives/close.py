@@ -6,12 +6,12 @@ from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import count_text
 from kstore.client.stores.archive_files import ArchiveFiles, with_new_write_id
 from kstore.client.stores.catalog import ArchivedTopic
-from kstore.client.stores.store import Store
+from kstore.client.stores.store import ObjectStore
 from kstore.cluster import tiered
 from kstore.remote.manifest import Manifest
 
 
-def close(store: Store, survey: Survey, name: str) -> None:
+def close(store: ObjectStore, survey: Survey, name: str) -> None:
     """Raises CommandError, KstoreError."""
     if name not in survey.topics:
         raise CommandError(f"the cluster has no topic {name!r}")

@@ -14,7 +14,7 @@ from kstore.cli.terminal.output import some_of, warn
 from kstore.client.stores.archive_files import with_new_write_id
 from kstore.client.stores.catalog import ArchivedTopic
 from kstore.client.stores.initializing import NotInitializedError, initialize, is_initialized
-from kstore.client.stores.store import Store, SwapConflictError
+from kstore.client.stores.store import ObjectStore, SwapConflictError
 from kstore.cluster import tiered
 from kstore.model import EARLIEST_TIMESTAMP
 from kstore.remote.envelope import DamagedArchiveError
@@ -22,7 +22,7 @@ from kstore.remote.manifest import Manifest
 from kstore.remote.recovery import given_up
 
 
-def init(store: Store, survey: Survey, *, is_forced: bool, topics: Sequence[str]) -> None:
+def init(store: ObjectStore, survey: Survey, *, is_forced: bool, topics: Sequence[str]) -> None:
     """Raises CommandError, StoreError."""
     if not survey.cluster_id:
         raise CommandError(f"the brokers at {survey.pool.bootstrap} report no cluster id")
@@ -81,7 +81,7 @@ def _give_up_missing(topic: ArchivedTopic, survey: Survey) -> list[str]:
     return left_out
 
 
-def find_other_store(store: Store, survey: Survey) -> str | None:
+def find_other_store(store: ObjectStore, survey: Survey) -> str | None:
     """Describes a broker that reports another store, or none."""
     for broker, address in sorted(read_problems(survey).stores.items()):
         if normpath(store.address) not in (normpath(address), normpath(unquote(address))):
@@ -97,7 +97,7 @@ def _find_tiered_topics(survey: Survey) -> tuple[list[str], list[str]]:
     return names, sorted(survey.topics.keys() - configs.keys())
 
 
-def _require_no_tiered_topics(store: Store, survey: Survey) -> None:
+def _require_no_tiered_topics(store: ObjectStore, survey: Survey) -> None:
     names, unread = _find_tiered_topics(survey)
     if unread:
         raise CommandError(

@@ -9,7 +9,7 @@ from kstore.cli.terminal.errors import CommandError, reporting
 from kstore.cli.terminal.store_options import refuse_unused_store_options
 
 if TYPE_CHECKING:
-    from kstore.client.stores.store import Store
+    from kstore.client.stores.store import ObjectStore
 
 
 @contextmanager
@@ -25,7 +25,7 @@ def suggesting_rebuild() -> Iterator[None]:
 
 
 @contextmanager
-def store_of(options: argparse.Namespace) -> "Iterator[Store]":
+def store_of(options: argparse.Namespace) -> "Iterator[ObjectStore]":
     from kstore.client.stores.opening import open_store, without_secrets
 
     refuse_unused_store_options(options, options.url)

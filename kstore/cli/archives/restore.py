@@ -27,7 +27,7 @@ from kstore.cli.terminal.output import count_text, offsets_texts, some_of, warn
 from kstore.client.stores.catalog import ArchivedTopic, list_topics, only_one, topics_named
 from kstore.client.stores.initializing import is_initialized
 from kstore.client.stores.later_objects import with_later_objects
-from kstore.client.stores.store import Store
+from kstore.client.stores.store import ObjectStore
 from kstore.cluster import tiered
 from kstore.model import LATEST_TIMESTAMP
 from kstore.remote.manifest import Manifest
@@ -50,7 +50,7 @@ class Wanted(NamedTuple):
     saved_manifests: Sequence[str] = ()
 
 
-def restore_topic(store: Store, client: ClusterClient, topic: str, wanted: Wanted, *, wait_s: float) -> None:
+def restore_topic(store: ObjectStore, client: ClusterClient, topic: str, wanted: Wanted, *, wait_s: float) -> None:
     """Raises CommandError and KstoreError."""
     if tiered.KEY in wanted.settings or _refuses_producers(wanted.settings):
         raise UsageError(f"a restore sets {tiered.KEY} and {SIZE_KEY}=0 itself, so --config cannot")
@@ -69,7 +69,7 @@ def restore_topic(store: Store, client: ClusterClient, topic: str, wanted: Wante
     restore.fill(manifests, archived)
 
 
-def check_cluster(store: Store, survey: Survey) -> None:
+def check_cluster(store: ObjectStore, survey: Survey) -> None:
     address, cluster_id = store.address, survey.cluster_id
     if mismatch := find_other_store(store, survey):
         raise CommandError(f"a restore copies only within the cluster's own store; {mismatch}")

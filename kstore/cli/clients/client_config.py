@@ -9,7 +9,7 @@ from kstore.cli.clients.librdkafka_file import LibrdkafkaFile, is_of_librdkafka,
 from kstore.cli.terminal.errors import UsageError
 from kstore.errors import ConfigError
 from kstore.security.client_security import client_security
-from kstore.security.stores import read_key_store, read_trust_store
+from kstore.security.key_stores import read_key_store, read_trust_store
 from kstore.security.tls import IDENTIFICATION
 from kstore.server.config.mistakes.values import mistakes_in
 from kstore.server.config.properties_file import Property, read_properties

@@ -14,7 +14,7 @@ from kstore.cli.terminal.errors import CommandError
 from kstore.client.stores.background import map_ahead
 from kstore.client.stores.catalog import ArchivedTopic, topics_of
 from kstore.client.stores.later_objects import with_later_objects
-from kstore.client.stores.store import Store
+from kstore.client.stores.store import ObjectStore
 from kstore.cluster import tiered
 from kstore.model import uuid_to_text
 from kstore.remote.manifest import Manifest
@@ -76,7 +76,7 @@ class Archives:
 
 
 def find_archives(
-    store: Store,
+    store: ObjectStore,
     export: Export,
     live_ids: Collection[bytes],
     settled: Collection[str],

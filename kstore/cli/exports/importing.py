@@ -29,7 +29,7 @@ from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, warn
 from kstore.client.stores.catalog import topics_of
 from kstore.client.stores.initializing import is_initialized
-from kstore.client.stores.store import Store, StoreError
+from kstore.client.stores.store import ObjectStore, StoreError
 from kstore.model import uuid_to_text
 from kstore.server.config.environment.volume import DEFAULT_CLUSTER_ID
 
@@ -42,7 +42,12 @@ def check_export(directory: ExportDirectory) -> None:
 
 
 def import_cluster(
-    session: Session, directory: ExportDirectory, store: Store | None, *, replicas: int | None, should_execute: bool
+    session: Session,
+    directory: ExportDirectory,
+    store: ObjectStore | None,
+    *,
+    replicas: int | None,
+    should_execute: bool,
 ) -> None:
     with _advising("Nothing was changed"):
         export, records = _read_export(directory)
@@ -92,7 +97,7 @@ def _read_export(directory: ExportDirectory) -> tuple[Export, dict[str, Measured
     return export, {name: measure(directory, export, name) for name, each in export.topics.items() if each.records}
 
 
-def _read_store(store: Store, survey: Survey, export: Export, history: ImportHistory) -> Archives:
+def _read_store(store: ObjectStore, survey: Survey, export: Export, history: ImportHistory) -> Archives:
     """The user may have deleted the old archives since an earlier run has restored them."""
     check_cluster(store, survey)
     finished = {name: each for name, each in history.topics.items() if part("topic", name) in history.done}
@@ -111,7 +116,7 @@ def _read_store(store: Store, survey: Survey, export: Export, history: ImportHis
     return Archives()
 
 
-def _foreign_archives(store: Store | None, survey: Survey) -> list[str]:
+def _foreign_archives(store: ObjectStore | None, survey: Survey) -> list[str]:
     stored = set() if store is None else {each.id for each in topics_of(store, survey.cluster_id)}
     return sorted(map(uuid_to_text, stored.difference(survey.topic_ids.values())))
 

@@ -10,8 +10,8 @@ from kstore.cluster.access.rules import AccessRules, group_by_pattern
 from kstore.cluster.image import BROKER_RESOURCE, ClusterImage
 from kstore.errors import ConfigError
 from kstore.security.certificate import parse_certificate
+from kstore.security.key_stores import read_key_store
 from kstore.security.principal_mapping import RULES, PrincipalMapping
-from kstore.security.stores import read_key_store
 from kstore.server.authentication.secured_listener import SecuredListener
 from kstore.server.authentication.secured_listeners import SecuredListeners
 from kstore.server.config.listener_security import CLIENT_AUTH

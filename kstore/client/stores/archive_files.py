@@ -12,7 +12,7 @@ from kstore._native.log.blocks import with_first_epoch
 from kstore.client.stores.initializing import require_initialized
 from kstore.client.stores.manifest_cache import ManifestCache, StoredManifest
 from kstore.client.stores.reserve import write_with_reserve
-from kstore.client.stores.store import Store
+from kstore.client.stores.store import ObjectStore
 from kstore.log.segment.segment_reader import TimestampAndOffset
 from kstore.model import LONG_MAX, TopicPartition
 from kstore.remote.envelope import SIZE, DamagedArchiveError, UnknownVersionError, require
@@ -39,7 +39,7 @@ class ArchiveFiles:
 
     def __init__(
         self,
-        store: Store,
+        store: ObjectStore,
         cluster_id: str,
         partition: TopicPartition,
         topic_id: bytes,

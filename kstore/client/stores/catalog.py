@@ -12,7 +12,7 @@ from kstore.client.stores.background import Call, Result, map_ahead
 from kstore.client.stores.initializing import is_initialized
 from kstore.client.stores.manifest_cache import ManifestCache, StoredManifest
 from kstore.client.stores.mark_files import read_marks
-from kstore.client.stores.store import Store, StoreError
+from kstore.client.stores.store import ObjectStore, StoreError
 from kstore.errors import ConfigError, UnknownTopicOrPartitionError
 from kstore.model import TopicPartition, uuid_to_text
 from kstore.remote.envelope import DamagedArchiveError
@@ -45,7 +45,7 @@ def _remembered(find: "Callable[[ArchivedTopic], Result]") -> "Callable[[Archive
 
 @dataclass(frozen=True)
 class ArchivedTopic:
-    store: Store
+    store: ObjectStore
     cluster_id: str
     name: str
     id: bytes
@@ -145,7 +145,7 @@ class ArchivedTopic:
             raise UnknownTopicOrPartitionError(f"{self.name} has the partitions 0 to {last}, but not {partition!r}")
 
 
-def list_topics(store: Store) -> list[ArchivedTopic]:
+def list_topics(store: ObjectStore) -> list[ArchivedTopic]:
     """Includes the deleted topics whose objects still exist."""
     return with_files(list_topic_folders(store))
 
@@ -154,7 +154,7 @@ def with_files(topics: Sequence[ArchivedTopic]) -> list[ArchivedTopic]:
     return list(compress(topics, map_ahead(attrgetter("has_files"), topics)))
 
 
-def list_topic_folders(store: Store) -> list[ArchivedTopic]:
+def list_topic_folders(store: ObjectStore) -> list[ArchivedTopic]:
     """Includes empty folders, which are not topics. It takes a request for each folder to tell them apart."""
     folders = [each for each in store.list_folders("") if each != "lost+found"]  # Only root may read that one.
     # A single folder is almost certainly that of a cluster, so its listing need not wait for the check.
@@ -169,11 +169,11 @@ def list_topic_folders(store: Store) -> list[ArchivedTopic]:
     return sorted(topics, key=lambda topic: topic.name)
 
 
-def topics_of(store: Store, cluster_id: str) -> list[ArchivedTopic]:
+def topics_of(store: ObjectStore, cluster_id: str) -> list[ArchivedTopic]:
     return with_files(list(_folders_of(store, cluster_id)))
 
 
-def _folders_of(store: Store, cluster_id: str) -> Iterator[ArchivedTopic]:
+def _folders_of(store: ObjectStore, cluster_id: str) -> Iterator[ArchivedTopic]:
     folders, manifests = Call(partial(store.list_folders, cluster_id)), ManifestCache()
     deleted = {topic_id: mark.deleted_ms for topic_id, mark in read_marks(store, cluster_id).items()}
     for folder in folders.result():
@@ -184,7 +184,7 @@ def _folders_of(store: Store, cluster_id: str) -> Iterator[ArchivedTopic]:
             yield topic
 
 
-def topics_named(store: Store, topics: Sequence[ArchivedTopic], name: str) -> list[ArchivedTopic]:
+def topics_named(store: ObjectStore, topics: Sequence[ArchivedTopic], name: str) -> list[ArchivedTopic]:
     """`name` may also be an id, or a full name. Raises UnknownTopicOrPartitionError if there is no such topic."""
     found = [each for each in topics if name in (each.name, each.full_name, uuid_to_text(each.id))]
     # A manifest shows that the folder is not empty, and the caller needs its partition count anyway.
@@ -204,5 +204,5 @@ def only_one(namesakes: Sequence[ArchivedTopic]) -> ArchivedTopic:
     raise ConfigError(f"{first.store.address} contains several topics {first.name!r}; name one with its id: {choices}")
 
 
-def find_topic(store: Store, name: str) -> ArchivedTopic:
+def find_topic(store: ObjectStore, name: str) -> ArchivedTopic:
     return only_one(topics_named(store, list_topic_folders(store), name))

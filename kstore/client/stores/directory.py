@@ -17,7 +17,7 @@ from typing import BinaryIO
 
 from kstore._native.checksum import crc32c
 from kstore._native.system import calls
-from kstore.client.stores.store import Listed, Store, Stored, StoreError, StoreFullError, SwapConflictError
+from kstore.client.stores.store import Listed, ObjectStore, Stored, StoreError, StoreFullError, SwapConflictError
 from kstore.log.storage.checkpoint_file import fsync_directory
 
 LOCK_FILE = ".lock"
@@ -28,7 +28,7 @@ LOCK_RETRY_S = 0.01
 CHUNK_BYTES = 1 << 16
 
 
-class DirectoryStore(Store):
+class DirectoryStore(ObjectStore):
     def __init__(self, path: str) -> None:
         self.address = f"file://{path}"
         self._root = path

@@ -9,7 +9,7 @@ import os
 from collections.abc import Callable
 from contextlib import suppress
 
-from kstore.client.stores.store import Store, StoreError, SwapConflictError
+from kstore.client.stores.store import ObjectStore, StoreError, SwapConflictError
 from kstore.remote.envelope import VERSION
 from kstore.remote.names import store_file_key
 
@@ -18,11 +18,11 @@ class NotInitializedError(StoreError):
     pass
 
 
-def is_initialized(store: Store, cluster_id: str) -> bool:
+def is_initialized(store: ObjectStore, cluster_id: str) -> bool:
     return store.read(store_file_key(cluster_id), 1 << 16) is not None
 
 
-def require_initialized(store: Store, cluster_id: str) -> None:
+def require_initialized(store: ObjectStore, cluster_id: str) -> None:
     if not is_initialized(store, cluster_id):
         raise NotInitializedError(
             f"{store.address}/{store_file_key(cluster_id)} does not exist. Check the address and that the store is"
@@ -30,7 +30,7 @@ def require_initialized(store: Store, cluster_id: str) -> None:
         )
 
 
-def initialize(store: Store, cluster_id: str, after_test: Callable[[], None] = lambda: None) -> None:
+def initialize(store: ObjectStore, cluster_id: str, after_test: Callable[[], None] = lambda: None) -> None:
     """Tests all that a broker needs of the store, and then creates the file. Raises StoreError."""
     store.prepare()
     folder = f"{cluster_id}/probe-{os.urandom(8).hex()}"
@@ -43,7 +43,7 @@ def initialize(store: Store, cluster_id: str, after_test: Callable[[], None] = l
     store.write(store_file_key(cluster_id), json.dumps({"version": VERSION, "cluster_id": cluster_id}).encode())
 
 
-def _probe(store: Store, folder: str) -> None:
+def _probe(store: ObjectStore, folder: str) -> None:
     key = f"{folder}/probe"
 
     def require(condition: bool, fault: str) -> None:

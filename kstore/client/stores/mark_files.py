@@ -2,7 +2,7 @@
 
 import logging
 
-from kstore.client.stores.store import Store
+from kstore.client.stores.store import ObjectStore
 from kstore.remote.envelope import DamagedArchiveError
 from kstore.remote.marks import MAX_MARK_BYTES, Mark, decode_mark
 from kstore.remote.names import mark_key, marks_folder, parse_topic_id
@@ -10,7 +10,7 @@ from kstore.remote.names import mark_key, marks_folder, parse_topic_id
 logger = logging.getLogger(__name__)
 
 
-def read_marks(store: Store, cluster_id: str) -> dict[bytes, Mark]:
+def read_marks(store: ObjectStore, cluster_id: str) -> dict[bytes, Mark]:
     marks = {}
     for topic_id in filter(None, (parse_topic_id(each.name) for each in store.list_files(marks_folder(cluster_id)))):
         key = mark_key(cluster_id, topic_id)

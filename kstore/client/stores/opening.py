@@ -6,7 +6,7 @@ from ipaddress import ip_address
 from urllib.parse import unquote
 
 from kstore.client.stores.directory import DirectoryStore
-from kstore.client.stores.store import Store, StoreError
+from kstore.client.stores.store import ObjectStore, StoreError
 from kstore.extras import how_to_install
 
 _ENDPOINT_VARIABLES = ("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT")
@@ -21,7 +21,7 @@ def without_secrets(address: str) -> str:
 
 def open_store(
     address: str, *, endpoint: str | None = None, region: str | None = None, is_patient: bool = False
-) -> Store:
+) -> ObjectStore:
     """Sends no request. A patient store waits for the end of a short outage. Raises StoreError."""
     if _is_directory(address):
         return DirectoryStore(os.path.normpath(unquote(address.removeprefix("file://"))))

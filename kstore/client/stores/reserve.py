@@ -9,20 +9,20 @@ from hashlib import shake_128
 
 from kstore.client.stores.background import Result
 from kstore.client.stores.initializing import require_initialized
-from kstore.client.stores.store import Store, StoreFullError
+from kstore.client.stores.store import ObjectStore, StoreFullError
 from kstore.remote.names import reserve_key
 
 RESERVE_BYTES = 1 << 20
 
 
-def ensure_reserve(store: Store, cluster_id: str, manifest_bytes: int) -> None:
+def ensure_reserve(store: ObjectStore, cluster_id: str, manifest_bytes: int) -> None:
     key, size = reserve_key(cluster_id), RESERVE_BYTES * (1 + 2 * manifest_bytes // RESERVE_BYTES)
     if not store.read_range(key, size - 1, 1):
         require_initialized(store, cluster_id)
         store.write(key, shake_128().digest(size))  # A store that compresses would keep no space for zeros.
 
 
-def write_with_reserve(store: Store, cluster_id: str, write: Callable[[], Result]) -> Result:
+def write_with_reserve(store: ObjectStore, cluster_id: str, write: Callable[[], Result]) -> Result:
     try:
         return write()
     except StoreFullError:

@@ -20,7 +20,7 @@ from kstore.client.stores.background import Result
 from kstore.client.stores.patience import Patience
 from kstore.client.stores.s3_errors import SECRETS, explain, kind_of, status_of
 from kstore.client.stores.s3_profile import profile_provider
-from kstore.client.stores.store import Listed, Store, Stored, StoreError, SwapConflictError
+from kstore.client.stores.store import Listed, ObjectStore, Stored, StoreError, SwapConflictError
 from kstore.errors import ForkedError
 
 if TYPE_CHECKING:
@@ -72,7 +72,7 @@ _FALLBACKS: dict[tuple[Form, str | None], Form] = {
 }
 
 
-class S3Store(Store):
+class S3Store(ObjectStore):
     def __init__(self, bucket: str, prefix: str, *, endpoint: str | None, region: str | None, is_patient: bool) -> None:
         self.address = f"s3://{bucket}/{prefix}".rstrip("/")
         self.has_tls = not (endpoint or "").lower().startswith("http://")

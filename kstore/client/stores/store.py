@@ -44,7 +44,7 @@ class Listed(NamedTuple):
     modified_ms: int | None = None  # by the clock of the store
 
 
-class Store(ABC):
+class ObjectStore(ABC):
     """The methods raise StoreError, with the address and without secrets. A write is durable when it returns."""
 
     address: str

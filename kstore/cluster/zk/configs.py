@@ -27,7 +27,7 @@ class StoredConfig(NamedTuple):
     version: int = -1  # of the znode; -1 if it does not exist
 
 
-class ConfigStore:
+class ConfigZnodes:
     def __init__(self, session: ZkSession) -> None:
         self._session = session
 

@@ -15,12 +15,12 @@ from kstore.cluster.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE
 from kstore.cluster.quotas.entity import Entity
 from kstore.cluster.quotas.records import stored_quotas
 from kstore.cluster.zk import configs, znodes
+from kstore.cluster.zk.cluster_znodes import ClusterZnodes, assignment_of
 from kstore.cluster.zk.open_znodes import CLUSTER_ROOTS
 from kstore.cluster.zk.pipeline import pipelined
+from kstore.cluster.zk.registries import acl_znodes, quota_znodes
+from kstore.cluster.zk.registries.user_znodes import format_credential
 from kstore.cluster.zk.session import Create, Delete, Operation, OperationFailed, ZkSession
-from kstore.cluster.zk.store import ClusterStore, assignment_of
-from kstore.cluster.zk.stores import acl_znodes, quota_znodes
-from kstore.cluster.zk.stores.user_znodes import format_credential
 from kstore.errors import ConfigError, InvalidRequestError
 
 # A request may have 1 MiB (jute.maxbuffer), and also contains the path and the ACL.
@@ -90,7 +90,7 @@ class Joining:
     async def stage(self) -> Stage:
         """Raises ConfigError if the path belongs to another cluster."""
         await self._session.sync("/")
-        if (found_id := await ClusterStore(self._session).stored_cluster_id()) == self._cluster_id:
+        if (found_id := await ClusterZnodes(self._session).stored_cluster_id()) == self._cluster_id:
             return Stage.COMPLETE
         mark = await self._session.get(znodes.JOINING)
         if mark is not None and mark.data == self._mark:
@@ -114,7 +114,7 @@ class Joining:
 
     async def complete(self, content: Mapping[str, bytes], next_producer_id: int) -> None:
         session = self._session
-        await ClusterStore(session).prepare()
+        await ClusterZnodes(session).prepare()
         await acl_znodes.AclZnodes(session).prepare()
         # A parent comes first, because a child would create it without its data.
         for _, paths in groupby(sorted(content, key=_depth), _depth):

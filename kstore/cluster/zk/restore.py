@@ -8,8 +8,8 @@ that has fallen behind since. And the next block of producer ids was given out a
 from kstore.cluster.controller.last_replica_standing import RESTORED
 from kstore.cluster.image import PartitionImage
 from kstore.cluster.zk import znodes
+from kstore.cluster.zk.cluster_znodes import ClusterZnodes
 from kstore.cluster.zk.session import ZkSession
-from kstore.cluster.zk.store import ClusterStore
 from kstore.errors import ConfigError, CorruptMetadataError
 from kstore.model import NO_LEADER
 
@@ -33,22 +33,22 @@ def restored_state(partition: PartitionImage, *, now_ms: int) -> PartitionImage:
 
 async def mark_restored(session: ZkSession, *, now_ms: int) -> int:
     """Rewrites the state of every partition, and returns their number. It may be repeated. Raises KstoreError."""
-    store = ClusterStore(session)
+    cluster_znodes = ClusterZnodes(session)
     if not await session.exists(znodes.TOPICS):
         raise ConfigError("zookeeper.connect leads to no cluster: restore the backup first")
-    if brokers := await store.brokers():
+    if brokers := await cluster_znodes.brokers():
         raise ConfigError(
             f"brokers {sorted(brokers)} are registered: stop all brokers first. A registration from the backup ends"
             " after zookeeper.session.timeout.ms"
         )
-    names = await store.topic_names()
-    topics = await store.topics(names)
+    names = await cluster_znodes.topic_names()
+    topics = await cluster_znodes.topics(names)
     if damaged := sorted(set(names) - set(topics)):
         raise CorruptMetadataError(
             f"the znodes of the topics {damaged} are damaged: repair them first, for example from another backup."
             " Remove a topic's znode only if you need none of its records"
         )
-    await store.claim_producer_ids(NO_BROKER, now_ms=now_ms)
+    await cluster_znodes.claim_producer_ids(NO_BROKER, now_ms=now_ms)
     states = {
         znodes.state(name, index): restored_state(partition, now_ms=now_ms)
         for name, topic in topics.items()

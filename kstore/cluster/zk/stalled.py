@@ -5,8 +5,8 @@ from asyncio.tasks import sleep
 from collections.abc import Callable
 
 from kstore.cluster.zk import znodes
+from kstore.cluster.zk.cluster_znodes import ClusterZnodes
 from kstore.cluster.zk.session import RETRY_S, Create, Delete, OperationFailed, ZkSession
-from kstore.cluster.zk.store import ClusterStore
 from kstore.errors import SessionLostError
 from kstore.rate_limited_logger import RateLimitedLogger
 
@@ -24,7 +24,7 @@ async def leave(session: ZkSession, broker_id: int, confirm: Callable[[], bool])
     while True:
         try:
             found = await session.get(znodes.STALLED)
-            operations = await ClusterStore(session).own_removals(broker_id)
+            operations = await ClusterZnodes(session).own_removals(broker_id)
             if (found is not None and not session.owns(found)) or not confirm():
                 return is_in_doubt
             if found is None:
@@ -43,7 +43,7 @@ async def prepare_return(session: ZkSession, broker_id: int) -> bool:
 
     A registration that was in flight during `leave` is deleted too, because the controller confirms only a new one.
     """
-    removals = await ClusterStore(session).own_removals(broker_id)
+    removals = await ClusterZnodes(session).own_removals(broker_id)
     if (found := await session.get(znodes.STALLED)) is not None and session.owns(found):
         removals.append(Delete(znodes.STALLED))
     return not removals or not isinstance(await session.multi(removals), OperationFailed)

@@ -41,7 +41,7 @@ class EpochEndOffset(NamedTuple):
 UNDEFINED = EpochEndOffset(UNDEFINED_EPOCH, UNDEFINED_EPOCH_OFFSET)
 
 
-class EpochStore(Protocol):
+class EpochDirectory(Protocol):
     """Reads and replaces the cache's file."""
 
     def read_file(self, name: str) -> bytes | None: ...
@@ -103,7 +103,7 @@ class EpochWrite:
         """Writes the file, unless this or a later version was written. Raises OSError."""
         cache = self._cache
         if self.version > cache._written_version:
-            cache._store.replace_file(LEADER_EPOCH_CHECKPOINT, _format(self.entries))
+            cache._directory.replace_file(LEADER_EPOCH_CHECKPOINT, _format(self.entries))
             cache._written_version = self.version
 
 
@@ -120,8 +120,8 @@ class LeaderEpochCache(LeaderEpochCacheCore):
     """
 
     __slots__ = (
+        "_directory",
         "_is_durable",
-        "_store",
         "_stored",
         "_version",
         "_writes",
@@ -130,8 +130,8 @@ class LeaderEpochCache(LeaderEpochCacheCore):
         "entries",
     )
 
-    def __init__(self, store: EpochStore) -> None:
-        self._store = store
+    def __init__(self, directory: EpochDirectory) -> None:
+        self._directory = directory
         self.entries: list[EpochEntry] = []
         self.latest_epoch = UNDEFINED_EPOCH
         self.dirty = False
@@ -144,7 +144,7 @@ class LeaderEpochCache(LeaderEpochCacheCore):
 
     def load(self, *, is_durable: bool = False) -> None:
         """Reads the file. Raises CorruptCheckpointError, OSError."""
-        self._set(_parse(self._store.read_file(LEADER_EPOCH_CHECKPOINT) or b""))
+        self._set(_parse(self._directory.read_file(LEADER_EPOCH_CHECKPOINT) or b""))
         self._on_stored(is_durable=is_durable)
 
     def assign(self, epoch: int, start_offset: int) -> bool:
@@ -167,7 +167,7 @@ class LeaderEpochCache(LeaderEpochCacheCore):
     def flush(self) -> None:
         """Writes the changes to the file in this thread. For the loading of a log. Raises OSError."""
         if self.dirty:
-            self._store.replace_file(LEADER_EPOCH_CHECKPOINT, _format(self.entries))
+            self._directory.replace_file(LEADER_EPOCH_CHECKPOINT, _format(self.entries))
             self._on_stored(is_durable=True)
 
     def flush_if_space(self) -> None:

@@ -34,7 +34,7 @@ class CorruptSnapshotError(CorruptRecordError):
     """A snapshot that is damaged or has an unknown version. An older one is used instead."""
 
 
-class SnapshotStore(Protocol):
+class SnapshotDirectory(Protocol):
     """Reads, writes and deletes the snapshot files."""
 
     def names(self) -> list[str]: ...
@@ -56,12 +56,12 @@ class ProducerSnapshots:
     right, so their files are kept until the recovery ends (`delete_distrusted`).
     """
 
-    __slots__ = ("_distrusted", "_store", "offsets", "unsynced")
+    __slots__ = ("_directory", "_distrusted", "offsets", "unsynced")
 
-    def __init__(self, store: SnapshotStore, names: list[str] | None) -> None:
+    def __init__(self, directory: SnapshotDirectory, names: list[str] | None) -> None:
         """Finds the snapshot files. `names` are the files of the directory, if the caller has listed them already."""
-        self._store = store
-        found = store.names() if names is None else names
+        self._directory = directory
+        found = directory.names() if names is None else names
         stems = [name.removesuffix(SNAPSHOT_SUFFIX) for name in found if name.endswith(SNAPSHOT_SUFFIX)]
         self.offsets = sorted([int(stem) for stem in stems if stem.isdecimal()])
         self.unsynced: list[int] = []
@@ -84,14 +84,14 @@ class ProducerSnapshots:
 
     def read(self, offset: int) -> list[ProducerEntry] | None:
         """None if the writer has deleted the file since, or has only created it. Raises CorruptSnapshotError."""
-        content = self._store.read_file(_snapshot_name(offset))
+        content = self._directory.read_file(_snapshot_name(offset))
         return decode_snapshot(content) if content else None
 
     def write(self, offset: int, entries: list[ProducerEntry]) -> None:
         """Writes a snapshot without fsync. The next flush makes it durable."""
         name, content = _snapshot_name(offset), encode_snapshot(entries)
-        if offset not in self._distrusted or self._store.read_file(name) != content:
-            self._store.write_file(name, content)
+        if offset not in self._distrusted or self._directory.read_file(name) != content:
+            self._directory.write_file(name, content)
         if not self._has(offset):
             insort(self.offsets, offset)
         self.unsynced.append(offset)
@@ -117,7 +117,7 @@ class ProducerSnapshots:
 
     def delete(self, offset: int) -> None:
         self._forget(offset)
-        self._store.delete(_snapshot_name(offset))
+        self._directory.delete(_snapshot_name(offset))
 
     def mark_deleted(self, offset: int) -> str | None:
         """Renames a snapshot so that it is deleted later. Returns the new name, or None if there is no snapshot."""
@@ -126,7 +126,7 @@ class ProducerSnapshots:
         self._forget(offset)
         name = _snapshot_name(offset)
         deleted = name + ".deleted"
-        return deleted if self._store.rename(name, deleted) else None
+        return deleted if self._directory.rename(name, deleted) else None
 
     def _has(self, offset: int) -> bool:
         return bisect_left(self.offsets, offset) < bisect_right(self.offsets, offset)

@@ -18,7 +18,7 @@ from kstore.log.producers.producer_entry import (
 from kstore.log.producers.producer_snapshots import (
     CorruptSnapshotError,
     ProducerSnapshots,
-    SnapshotStore,
+    SnapshotDirectory,
     encode_snapshot,
 )
 from kstore.log.segment.transaction_index import AbortedTxn
@@ -42,12 +42,12 @@ class ProducerState(ProducerStateCore):
     def __init__(
         self,
         topic_partition: TopicPartition,
-        store: SnapshotStore,
+        directory: SnapshotDirectory,
         *,
         expiration_ms: int = DEFAULT_EXPIRATION_MS,
         names: list[str] | None = None,
     ) -> None:
-        self.snapshots = ProducerSnapshots(store, names)
+        self.snapshots = ProducerSnapshots(directory, names)
         self.topic_partition = topic_partition
         self.expiration_ms = expiration_ms
         # Keys are first offsets. They increase, because a transaction starts at the log end.

@@ -35,7 +35,7 @@ def parse_aborted(content: bytes, name: str) -> list[AbortedTxn]:
     return entries
 
 
-class TxnIndexStore(Protocol):
+class TxnIndexDirectory(Protocol):
     """The directory of the index file."""
 
     def read_file(self, name: str) -> bytes | None: ...
@@ -57,9 +57,9 @@ class TransactionIndex:
     """
 
     __slots__ = (
+        "_directory",
         "_entries",
         "_is_outdated",
-        "_store",
         "_torn_bytes",
         "_written",
         "base_offset",
@@ -67,8 +67,8 @@ class TransactionIndex:
         "name",
     )
 
-    def __init__(self, store: TxnIndexStore, name: str, base_offset: int, *, exists: bool) -> None:
-        self._store = store
+    def __init__(self, directory: TxnIndexDirectory, name: str, base_offset: int, *, exists: bool) -> None:
+        self._directory = directory
         self.name = name
         self.base_offset = base_offset
         # Unlike `exists`, this is also true for the empty file that a truncation or a failed write leaves.
@@ -81,7 +81,7 @@ class TransactionIndex:
 
     def copy(self) -> "TransactionIndex":
         """A copy for another thread, without later entries."""
-        copy = TransactionIndex(self._store, self.name, self.base_offset, exists=True)
+        copy = TransactionIndex(self._directory, self.name, self.base_offset, exists=True)
         if self._entries is not None:
             copy._entries = list(self._entries)
             copy._written = self._written
@@ -89,7 +89,7 @@ class TransactionIndex:
 
     def entries(self) -> list[AbortedTxn]:
         if self._entries is None:
-            content = self._store.read_file(self.name) or b""
+            content = self._directory.read_file(self.name) or b""
             self._torn_bytes = len(content) % ENTRY.size
             self._entries = parse_aborted(content, self.name)
             self._written = len(self._entries)
@@ -118,9 +118,9 @@ class TransactionIndex:
         content = b"".join(ENTRY.pack(VERSION, *txn) for txn in entries[self._written :])
         self.may_have_file = True
         if self._is_outdated:
-            self._store.replace_file(self.name, content)
+            self._directory.replace_file(self.name, content)
         else:
-            self._store.append_file(self.name, content, self._written * ENTRY.size)
+            self._directory.append_file(self.name, content, self._written * ENTRY.size)
         self._written, self._is_outdated = len(entries), False
 
     def collect(self, fetch_offset: int, upper_bound_offset: int) -> tuple[list[AbortedTxn], bool]:
@@ -143,11 +143,11 @@ class TransactionIndex:
         if len(kept) < len(entries):
             self._entries = kept
             if len(kept) < self._written:
-                self._store.truncate_file(self.name, len(kept) * ENTRY.size)
+                self._directory.truncate_file(self.name, len(kept) * ENTRY.size)
                 self._written = len(kept)
 
     def reset(self) -> None:
-        self._store.delete(self.name)
+        self._directory.delete(self.name)
         self.may_have_file = False
         self.begin_again()
 

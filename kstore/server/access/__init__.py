@@ -1,4 +1,4 @@
-"""Authorization of requests, and the interface of the stores of ACLs and users.
+"""Authorization of requests, and the interface of the registries of ACLs and users.
 
-Files in dependency order: actions, stores, authorizer.
+Files in dependency order: actions, registries, authorizer.
 """

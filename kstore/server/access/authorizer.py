@@ -21,7 +21,7 @@ from kstore.errors.kafka_words import worded
 from kstore.protocol.api_keys import api_name
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.access.actions import CLUSTER_ACTIONS, CREATE_ANY_TOPIC, CREATE_TOPIC, DESCRIBE_CLUSTER
-from kstore.server.access.stores import AclStore
+from kstore.server.access.registries import AclRegistry
 
 ERRORS: dict[ResourceType, type[KafkaError]] = {
     ResourceType.TOPIC: TopicAuthorizationError,
@@ -45,44 +45,46 @@ OPERATIONS_NOT_ASKED = -(2**31)
 
 
 class Authorizer:
-    def __init__(self, store: AclStore | None = None) -> None:
-        self.is_enabled = store is not None
-        self._store = store
+    def __init__(self, registry: AclRegistry | None = None) -> None:
+        self.is_enabled = registry is not None
+        self._registry = registry
         self._log = RateLimitedLogger(logging.getLogger(LOGGER_NAME))
 
-    def acl_store(self, kafka_words: str = "No Authorizer is configured.") -> AclStore:
-        """The store of the ACLs. Raises SecurityDisabledError if no authorizer is configured."""
-        if self._store is None:
+    def acl_registry(self, kafka_words: str = "No Authorizer is configured.") -> AclRegistry:
+        """The registry of the ACLs. Raises SecurityDisabledError if no authorizer is configured."""
+        if self._registry is None:
             raise worded(SecurityDisabledError("no authorizer is configured on the broker"), kafka_words)
-        return self._store
+        return self._registry
 
     def allows(self, request: Request, action: Action, name: str = CLUSTER_NAME) -> bool:
         """True if the client may perform the action.
 
         Logs nothing. For filtering lists, and for rights that have an alternative.
         """
-        if self._store is None:
+        if self._registry is None:
             return True
         connection = request.connection
-        return self._store.rules.allows(connection.principal, java_address(connection.peer[0]), action, name)
+        return self._registry.rules.allows(connection.principal, java_address(connection.peer[0]), action, name)
 
     def allowed(self, request: Request, action: Action, names: Iterable[str]) -> list[str]:
         """The names for which `allows` is true."""
-        if self._store is None:
+        if self._registry is None:
             return list(names)
         connection = request.connection
-        return self._store.rules.allowed(connection.principal, java_address(connection.peer[0]), action, names)
+        return self._registry.rules.allowed(connection.principal, java_address(connection.peer[0]), action, names)
 
     def allows_some(self, request: Request, action: Action) -> bool:
         """True if the action is allowed on at least one resource."""
-        if self._store is None:
+        if self._registry is None:
             return True
         connection = request.connection
-        return self._store.rules.allows_some(connection.principal, java_address(connection.peer[0]), action)
+        return self._registry.rules.allows_some(connection.principal, java_address(connection.peer[0]), action)
 
     def denial(self, request: Request, action: Action, name: str = CLUSTER_NAME) -> KafkaError | None:
         """The error for the response, or None if the action is allowed. A denial is logged."""
-        return None if self._store is None or self.allows(request, action, name) else self._deny(request, action, name)
+        return (
+            None if self._registry is None or self.allows(request, action, name) else self._deny(request, action, name)
+        )
 
     def _deny(self, request: Request, action: Action, name: str) -> KafkaError:
         self._log_denial(request, action, name)
@@ -92,7 +94,7 @@ class Authorizer:
 
     def denials(self, request: Request, action: Action, names: Iterable[str]) -> dict[str, KafkaError]:
         """The errors of the resources on which the action is denied."""
-        if self._store is None:
+        if self._registry is None:
             return {}
         distinct = dict.fromkeys(names)
         if len(self.allowed(request, action, distinct)) == len(distinct):
@@ -113,14 +115,14 @@ class Authorizer:
 
     def require_all(self, request: Request, action: Action, names: Sequence[str]) -> None:
         """Raises the error of `denial` for the first name that has one."""
-        if self._store is not None and names and len(self.allowed(request, action, names)) < len(names):
+        if self._registry is not None and names and len(self.allowed(request, action, names)) < len(names):
             for name in names:
                 self.require(request, action, name)
 
     def operations(self, request: Request, actions: Iterable[Action], name: str) -> int:
         """The field `authorizedOperations`: one bit for each allowed operation (KIP-430)."""
-        if self._store is not None:
-            connection, allows = request.connection, self._store.rules.allows
+        if self._registry is not None:
+            connection, allows = request.connection, self._registry.rules.allows
             principal, host = connection.principal, java_address(connection.peer[0])
             actions = [action for action in actions if allows(principal, host, action, name)]
         return sum([1 << action.operation for action in actions])

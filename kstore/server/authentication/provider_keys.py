@@ -14,9 +14,9 @@ from urllib.parse import urlsplit
 from kstore.clock import Clock
 from kstore.errors import ConfigError
 from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.security.key_stores import with_java_trust_store
 from kstore.security.oauth.settings import KeySource
 from kstore.security.oauth.signing_keys import KeySet, SigningKey, parse_key_set
-from kstore.security.stores import with_java_trust_store
 from kstore.security.tls import TlsConfig
 from kstore.server.authentication.key_download import download
 from kstore.server.config.oauth.token_rules import JWKS_URL, without_query

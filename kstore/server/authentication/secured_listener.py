@@ -12,6 +12,7 @@ from typing import Self
 from kstore.errors import ConfigError
 from kstore.security.client_security import ClientSecurity
 from kstore.security.jaas import OAUTH_MODULE, LoginModule, check_modules, login_of, parse_module, plain_passwords
+from kstore.security.key_stores import KEYSTORE, TRUSTSTORE, with_java_trust_store
 from kstore.security.oauth.settings import TokenRules, UnsignedRules
 from kstore.security.sasl import (
     OAUTHBEARER,
@@ -22,7 +23,6 @@ from kstore.security.sasl import (
     ScramServer,
     check_mechanism,
 )
-from kstore.security.stores import KEYSTORE, TRUSTSTORE, with_java_trust_store
 from kstore.server.authentication.listener_tls import ListenerTls
 from kstore.server.config.config_keys import MAX_REAUTH
 from kstore.server.config.listener_security import (

@@ -44,7 +44,7 @@ async def alter(context: Context, asked: AlterClientQuotasRequest) -> AlterClien
         except KafkaError as error:
             results.append(result(entry, error))
     try:
-        failures = {} if asked.validate_only else await context.quota_store.change(changes)
+        failures = {} if asked.validate_only else await context.quota_registry.change(changes)
     except KafkaError as error:
         failures = dict.fromkeys(changes, drop_frames(error))
     results += [result(entry, failures.get(entity)) for entity, entry in accepted.items()]
@@ -61,7 +61,7 @@ def group_by_entity(entries: list[Entry]) -> list[list[Entry]]:
 async def checked_entity(context: Context, entry: Entry) -> Entity:
     """Raises InvalidRequestError."""
     entity = Entity.of(parts_of(entry.entity))
-    context.quota_store.check(entity)
+    context.quota_registry.check(entity)
     # Kafka looks up each stored host, and fails on one that it does not find. A removal is always allowed.
     if entity.ip and not all(op.remove for op in entry.ops) and not await is_known_host(context, entity.ip):
         raise InvalidRequestError(f"{entity.ip!r:.100} is neither an IP address nor a known host")
@@ -90,7 +90,7 @@ def changes_of(entity: Entity, ops: list[AlterClientQuotasRequest.OpData]) -> Qu
         if not op.remove:
             check_value(entity, op.key, op.value)
         changes[op.key] = None if op.remove else op.value
-    # The removal of another key is no error. It must not reach the store, because a user's znode has its passwords.
+    # The removal of another key is no error. It must not reach the registry, because a user's znode has its passwords.
     return {key: value for key, value in changes.items() if key in keys_of(entity)}
 
 

@@ -27,7 +27,7 @@ Entry = (
 )
 Result = AlterUserScramCredentialsResponse.AlterUserScramCredentialsResult
 
-# The users of one change of the store. They keep the event loop busy for about two milliseconds.
+# The users of one change of the registry. They keep the event loop busy for about two milliseconds.
 USERS_AT_ONCE = 100
 
 

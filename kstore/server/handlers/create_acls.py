@@ -27,7 +27,7 @@ async def create(context: Context, request: Request, asked: CreateAclsRequest) -
     try:
         context.authorizer.require(request, ALTER_CLUSTER)
         parsed = [parse(creation, context.topics.image.metadata_version) for creation in asked.creations]
-        failures = await context.authorizer.acl_store().add([each for each in parsed if isinstance(each, Acl)])
+        failures = await context.authorizer.acl_registry().add([each for each in parsed if isinstance(each, Acl)])
     except KafkaError as error:
         return CreateAclsResponse(results=[result(error)] * len(asked.creations))
     errors = [failures.get(each.pattern) if isinstance(each, Acl) else each for each in parsed]

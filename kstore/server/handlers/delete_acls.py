@@ -27,17 +27,17 @@ def handle(context: Context, request: Request) -> object:
 async def delete(context: Context, request: Request, asked: DeleteAclsRequest) -> DeleteAclsResponse:
     try:
         context.authorizer.require(request, ALTER_CLUSTER)
-        store = context.authorizer.acl_store()
+        registry = context.authorizer.acl_registry()
         filters = [AclFilter.from_request(each) for each in asked.filters]
-        await store.refresh()
+        await registry.refresh()
         deleted: set[Acl] = set()
         matches = []
         for each in filters:
-            found = store.rules.matching(each)
+            found = registry.rules.matching(each)
             matches.append(found - deleted if context.backend.dialect.reports_deleted_acl_once else found)
             deleted |= found
             await sleep(0)  # let other requests run, because a filter may have to visit all ACLs
-        failures = await store.remove(deleted)
+        failures = await registry.remove(deleted)
     except KafkaError as error:
         refusal = DeleteAclsResponse.DeleteAclsFilterResult(error_code=error.code, error_message=client_message(error))
         return DeleteAclsResponse(filter_results=[refusal] * len(asked.filters))

@@ -21,7 +21,7 @@ def handle(context: Context, request: Request) -> object:
     asked = DescribeAclsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
     try:
         context.authorizer.require(request, DESCRIBE_CLUSTER)
-        rules = context.authorizer.acl_store("No Authorizer is configured on the broker").rules
+        rules = context.authorizer.acl_registry("No Authorizer is configured on the broker").rules
         wanted = AclFilter.from_request(asked)
     except KafkaError as error:
         return respond(request, DescribeAclsResponse(error_code=error.code, error_message=client_message(error)))

@@ -35,7 +35,7 @@ def handle(context: Context, request: Request) -> object:
     except KafkaError as error:
         return respond(request, refuse(error))
     answer = partial(describe, context, request, asked)
-    return respond_after(context, request, context.quota_store.refresh(), answer, refuse)
+    return respond_after(context, request, context.quota_registry.refresh(), answer, refuse)
 
 
 def refuse(error: KafkaError) -> DescribeClientQuotasResponse:

@@ -5,7 +5,7 @@ back end do the work.
 
 Under KRaft controllers, requests that change metadata are forwarded before they reach a handler. So these methods only
 raise NotControllerError there: `elect_leaders`, `reassign` and `reassignments`, the catalog's `change` and
-`change_configs`, and `add`, `remove` and `change` of the stores.
+`change_configs`, and `add`, `remove` and `change` of the registries.
 """
 
 from abc import ABC, abstractmethod
@@ -20,12 +20,12 @@ from kstore.errors import KafkaError
 from kstore.log.dirs.manager import IsStray, LogManager
 from kstore.log.dirs.space_check import SpaceCheck
 from kstore.model import NO_LEADER, TopicPartition
-from kstore.server.access.stores import AclStore, UserStore
+from kstore.server.access.registries import AclRegistry, UserRegistry
 from kstore.server.apis import Apis
 from kstore.server.metadata.contact import LostContact
 from kstore.server.metadata.dialect import Dialect
 from kstore.server.quotas.client_quotas import ClientQuotas
-from kstore.server.quotas.store import QuotaStore
+from kstore.server.quotas.registry import QuotaRegistry
 
 Dispatch = Callable[[Request], object]
 # Applies the broker's part of a changed configuration.
@@ -51,10 +51,10 @@ class Features(NamedTuple):
     epoch: int = 0  # rises with every change of a level
 
 
-class Stores(NamedTuple):
-    acls: AclStore | None  # None without an authorizer
-    users: UserStore
-    quotas: QuotaStore
+class Registries(NamedTuple):
+    acls: AclRegistry | None  # None without an authorizer
+    users: UserRegistry
+    quotas: QuotaRegistry
 
 
 class FollowerLag(NamedTuple):
@@ -111,7 +111,7 @@ class MetadataBackend(ABC):
         """Sets `topics` and `producer_ids` of the context, and connects to its replicas and coordinators."""
 
     @abstractmethod
-    async def load_stores(self, rules: AccessRules | None, quotas: ClientQuotas) -> Stores:
+    async def load_registries(self, rules: AccessRules | None, quotas: ClientQuotas) -> Registries:
         """Fills `rules` and `quotas`, and keeps them up to date."""
 
     def guard(self, dispatch: Dispatch) -> Dispatch:

@@ -10,7 +10,7 @@ from functools import partial
 
 from kstore.client.stores.mark_files import read_marks
 from kstore.client.stores.reserve import write_with_reserve
-from kstore.client.stores.store import Store, StoreError
+from kstore.client.stores.store import ObjectStore, StoreError
 from kstore.errors import KafkaError
 from kstore.model import uuid_to_text
 from kstore.remote.marks import Mark, MarkAction, judge_mark
@@ -29,7 +29,7 @@ async def write_mark(shared: Shared, topic: str, topic_id: bytes) -> None:
     context = shared.context
     key, content = mark_key(context.cluster_id, topic_id), Mark(topic, context.clock.now_ms()).encode()
 
-    def write(store: Store) -> None:
+    def write(store: ObjectStore) -> None:
         write_with_reserve(store, context.cluster_id, lambda: store.write(key, content))
 
     while True:
@@ -80,7 +80,7 @@ async def sweep(shared: Shared) -> bool:
     return is_complete
 
 
-def _carry_out(action: MarkAction, cluster_id: str, topic: str, topic_id: bytes, store: Store) -> None:
+def _carry_out(action: MarkAction, cluster_id: str, topic: str, topic_id: bytes, store: ObjectStore) -> None:
     if action is MarkAction.DELETE:
         folder = topic_folder(cluster_id, topic, topic_id)
         # Delete the manifests first. Otherwise they would still list objects that are already deleted.

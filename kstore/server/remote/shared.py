@@ -11,7 +11,7 @@ from typing import NamedTuple
 from kstore.client.stores.archive_files import ArchiveFiles
 from kstore.client.stores.initializing import initialize, is_initialized, require_initialized
 from kstore.client.stores.manifest_cache import ManifestCache
-from kstore.client.stores.store import Store
+from kstore.client.stores.store import ObjectStore
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.tiered import may_have_archive
 from kstore.log.file_table import ADOPT_FILE
@@ -68,7 +68,7 @@ class Shared:
     async def initialize_if_new(self) -> None:
         """A standalone broker that started without any archive cannot have the wrong store. Raises StoreError."""
 
-        def create(store: Store) -> None:
+        def create(store: ObjectStore) -> None:
             if not is_initialized(store, self.context.cluster_id):
                 initialize(store, self.context.cluster_id)
                 logger.info("remote storage: initialized, address=%s", store.address)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from kstore.client.stores.opening import open_store, without_secrets
-from kstore.client.stores.store import Store, StoreError, SwapConflictError
+from kstore.client.stores.store import ObjectStore, StoreError, SwapConflictError
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.config.remote_store import RemoteStoreConfig
 from kstore.server.lazy_threads import LazyThreads
@@ -35,13 +35,13 @@ class StoreCalls:
         self._rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=60)
         self._loop = loop
         self._config = config
-        self._store: Store | None = None
+        self._store: ObjectStore | None = None
         self._opening = threading.Lock()
         self._running: dict[asyncio.Future[Any], None] = {}
         # The threads of each running call that should be quick, and the loop's time at which it began.
         self._watched: dict[object, tuple[LazyThreads, float]] = {}
 
-    async def run(self, threads: LazyThreads, call: Callable[[Store], Result]) -> Result:
+    async def run(self, threads: LazyThreads, call: Callable[[ObjectStore], Result]) -> Result:
         """Runs `call` in one of these threads. An address that cannot be used raises StoreError, like an outage."""
         future = self._loop.run_in_executor(threads, lambda: self._call(call, threads))
         self._running[future] = None
@@ -57,7 +57,7 @@ class StoreCalls:
             # The future holds its error, whose traceback holds this frame and the records of the call.
             del future
 
-    def _call(self, call: Callable[[Store], Result], threads: LazyThreads) -> Result:
+    def _call(self, call: Callable[[ObjectStore], Result], threads: LazyThreads) -> Result:
         """Runs in a thread, which goes on even if its caller is cancelled."""
         ticket = object()
         if threads is not self.deleter:
@@ -79,7 +79,7 @@ class StoreCalls:
         if (hang := self.hang()) is not None:
             self._rarely.log("hang", logging.WARNING, "remote storage: %s", hang[1])
 
-    def _open(self) -> Store:
+    def _open(self) -> ObjectStore:
         """Runs in a thread, because importing the S3 client takes a tenth of a second."""
         with self._opening:
             if self._store is None:

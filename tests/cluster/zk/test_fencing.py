@@ -9,9 +9,9 @@ import pytest
 
 from kstore.cluster.image import PartitionImage
 from kstore.cluster.zk import znodes
+from kstore.cluster.zk.cluster_znodes import ClusterZnodes
 from kstore.cluster.zk.fencing import ControllerMovedError
 from kstore.cluster.zk.session import OperationFailed, SetData
-from kstore.cluster.zk.store import ClusterStore
 from kstore.cluster.zk.znodes import ControllerEpoch
 from kstore.model import TopicPartition
 
@@ -36,8 +36,8 @@ class Znodes:
 
 
 def write(session: Znodes) -> int | None:
-    store = ClusterStore(session)  # type: ignore[arg-type]
-    return asyncio.run(store.write_states({KEY: STATE}, ControllerEpoch(2, 4)))[KEY]
+    cluster_znodes = ClusterZnodes(session)  # type: ignore[arg-type]
+    return asyncio.run(cluster_znodes.write_states({KEY: STATE}, ControllerEpoch(2, 4)))[KEY]
 
 
 def test_state_is_written_if_the_version_matches() -> None:

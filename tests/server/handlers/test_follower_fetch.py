@@ -828,7 +828,7 @@ def test_consumer_waits_until_its_partitions_together_have_min_bytes(leader: Lea
 
 def test_full_check_denies_the_idle_partitions_of_a_consumer_without_read(leader: Leader) -> None:
     leader.context.authorizer = Mock(is_enabled=True)
-    rules = leader.context.authorizer.acl_store().rules = SimpleNamespace(version=1)
+    rules = leader.context.authorizer.acl_registry().rules = SimpleNamespace(version=1)
     leader.handler = fetch.create_handler(leader.context)
     consumer = Consumer(leader)
     rules.version, leader.context.authorizer.allows.return_value = 2, False

@@ -94,7 +94,7 @@ class Operator:
         self.allowed ^= {(user, topic)}
         pattern = Pattern(ResourceType.TOPIC, topic, PatternType.LITERAL)
         acl = Acl(pattern, user, "*", Operation.DESCRIBE, Permission.ALLOW)
-        store = self.nodes.controller.context.authorizer.acl_store()
+        store = self.nodes.controller.context.authorizer.acl_registry()
         self.nodes.controller.host.run((store.add if (user, topic) in self.allowed else store.remove)([acl]))
 
     def advertise(self, _topic):
@@ -140,7 +140,7 @@ def test_kept_response_equals_a_fresh_one(size, seed, monkeypatch):
         for _ in range(STEPS):
             operator.take_step()
             for node in operator.nodes.running:
-                node.host.run(node.context.authorizer.acl_store().refresh())
+                node.host.run(node.context.authorizer.acl_registry().refresh())
                 node.host.call_locked(lambda node=node: operator.check(node))
 
 

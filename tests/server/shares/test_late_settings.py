@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from kstore.cluster.zk.configs import ConfigStore
+from kstore.cluster.zk.configs import ConfigZnodes
 from kstore.errors import CorruptMetadataError, SessionLostError
 from kstore.server.backends.kraft.member import KraftMember
 from kstore.server.backends.zookeeper.config_listener import ConfigListener
@@ -28,7 +28,7 @@ def lose_zookeeper(patch):
         raise SessionLostError("ZooKeeper is down")
 
     patch.setattr(fresh_configs, "PATIENCE_S", 0.01)
-    patch.setattr(ConfigStore, "read", fail)
+    patch.setattr(ConfigZnodes, "read", fail)
 
 
 @pytest.mark.parametrize("loses_zookeeper", [False, True])
@@ -75,7 +75,7 @@ def test_group_whose_znode_is_damaged_skips_nothing(new_queue, monkeypatch):
         cluster.create_topic("jobs")
         queue = jobs_of(cluster, new_queue)
         queue.produce(1)
-        monkeypatch.setattr(ConfigStore, "read", fail)
+        monkeypatch.setattr(ConfigZnodes, "read", fail)
         assert queue.member().take() == [(0, 0, 1)]
 
 

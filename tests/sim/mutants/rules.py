@@ -479,7 +479,7 @@ MUTANTS = (
     Mutant(
         "compare-and-set/1",
         "partition states are written whatever is there",
-        "cluster.zk.store:_state_write",
+        "cluster.zk.cluster_znodes:_state_write",
         "SetData(path, data, state.partition_epoch)",
         "SetData(path, data, -1)",
         ("tests/cluster/zk/test_fencing.py",),
@@ -495,7 +495,7 @@ MUTANTS = (
     Mutant(
         "controller-epoch/2",
         "two brokers are elected with the same epoch",
-        "cluster.zk.store:ClusterStore.elect",
+        "cluster.zk.cluster_znodes:ClusterZnodes.elect",
         "SetData(znodes.CONTROLLER_EPOCH, str(current.epoch + 1).encode(), current.version)",
         "SetData(znodes.CONTROLLER_EPOCH, str(current.epoch).encode(), current.version)",
     ),
@@ -564,7 +564,7 @@ MUTANTS = (
     Mutant(
         "session-expiry/3",
         "an ephemeral znode of an earlier session is taken for ours",
-        "cluster.zk.store:ClusterStore.register",
+        "cluster.zk.cluster_znodes:ClusterZnodes.register",
         "if found.owner == self.session.id:",
         "if True:",
     ),
@@ -873,8 +873,8 @@ MUTANTS = (
         "hang-leave/3",
         "a broker that leaves stays the controller",
         "cluster.zk.stalled:leave",
-        "await ClusterStore(session).own_removals(broker_id)",
-        "(await ClusterStore(session).own_removals(broker_id))[:1]",
+        "await ClusterZnodes(session).own_removals(broker_id)",
+        "(await ClusterZnodes(session).own_removals(broker_id))[:1]",
         HANG_TESTS,
     ),
     Mutant(

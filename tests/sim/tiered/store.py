@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from enum import StrEnum
 from typing import NamedTuple, TypeVar
 
-from kstore.client.stores.store import Listed, Store, Stored, StoreError, StoreFullError, SwapConflictError
+from kstore.client.stores.store import Listed, ObjectStore, Stored, StoreError, StoreFullError, SwapConflictError
 from kstore.model import LONG_MAX
 from kstore.remote.names import digest_of, parse_object_name
 from tests.sim.loop import PROCESS
@@ -89,7 +89,7 @@ class Bucket:
         self.world.later(delay_s, apply)
 
 
-class SimStore(Store):
+class SimStore(ObjectStore):
     address = ADDRESS
 
     def __init__(self, bucket: Bucket) -> None:

@@ -10,9 +10,9 @@ from kstore.client.stores.opening import open_store
 from kstore.client.stores.store import StoreError
 from kstore.cluster import tiered
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
-from kstore.cluster.zk.configs import ConfigStore
+from kstore.cluster.zk.cluster_znodes import ClusterZnodes
+from kstore.cluster.zk.configs import ConfigZnodes
 from kstore.cluster.zk.session import ZkSession
-from kstore.cluster.zk.store import ClusterStore
 from kstore.remote.manifest import Manifest
 from kstore.remote.recovery import longer_retention
 from kstore.server.config.dynamic_config import effective_config
@@ -25,7 +25,7 @@ ALL_BROKERS = (BROKER_RESOURCE, "")
 
 async def compare_with_archives(session: ZkSession, config: ServerConfig, remote: RemoteStoreConfig) -> None:
     """Raises CommandError, KstoreError."""
-    cluster, configs = ClusterStore(session), ConfigStore(session)
+    cluster, configs = ClusterZnodes(session), ConfigZnodes(session)
     try:
         archives = await asyncio.to_thread(_read_archives, remote, await cluster.stored_cluster_id() or "")
     except StoreError as error:
@@ -54,7 +54,9 @@ def _read_archives(remote: RemoteStoreConfig, cluster_id: str) -> dict[ArchivedT
     return {topic: manifests for topic, manifests in found.items() if manifests}
 
 
-async def _compare(topic: ArchivedTopic, manifests: list[Manifest], configs: ConfigStore, config: ServerConfig) -> None:
+async def _compare(
+    topic: ArchivedTopic, manifests: list[Manifest], configs: ConfigZnodes, config: ServerConfig
+) -> None:
     name, resource = topic.name, (TOPIC_RESOURCE, topic.name)
     own, version = (await configs.read([resource]))[resource]
     if tiered.is_turned_off(own):

@@ -156,9 +156,9 @@ def wait_for_health(read_status: Callable[[], Status], wait_s: float) -> Status:
 def broker_epochs(connect: str, timeout: float) -> dict[int, int]:
     """Only ZooKeeper has them, because no response to a client contains them. Raises CommandError."""
     from kstore.cli.clients.zookeeper import in_session
-    from kstore.cluster.zk.store import ClusterStore
+    from kstore.cluster.zk.cluster_znodes import ClusterZnodes
 
-    brokers = in_session(lambda session: ClusterStore(session).brokers(), connect, timeout)
+    brokers = in_session(lambda session: ClusterZnodes(session).brokers(), connect, timeout)
     return {broker.id: broker.epoch for broker in brokers.values()}
 
 

@@ -8,7 +8,7 @@ from kstore.cli.terminal.output import Column, Row, offsets_texts, print_table, 
 from kstore.cli.terminal.progress import Progress
 from kstore.client.stores.background import map_ahead
 from kstore.client.stores.catalog import NO_MANIFEST, ArchivedTopic, find_topic
-from kstore.client.stores.store import Store
+from kstore.client.stores.store import ObjectStore
 from kstore.model import uuid_to_text
 from kstore.remote.envelope import DamagedArchiveError
 from kstore.remote.names import SAVED_SUFFIX
@@ -52,7 +52,7 @@ def show_topics(topics: list[ArchivedTopic], survey: Survey | None, *, as_json: 
     return _report_problems([row for rows in found.values() for row in rows])
 
 
-def show_partitions(store: Store, name: str, *, as_json: bool) -> bool:
+def show_partitions(store: ObjectStore, name: str, *, as_json: bool) -> bool:
     """False if a manifest is damaged or has a hole."""
     topic = find_topic(store, name)
     rows = [{**row, "saved_manifests": _saved_manifests(topic, row["partition"])} for row in _partition_rows(topic)]

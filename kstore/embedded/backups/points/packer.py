@@ -6,7 +6,7 @@ from hashlib import sha256
 
 from zlib_ng.zlib_ng import crc32
 
-from kstore.client.stores.store import Store
+from kstore.client.stores.store import ObjectStore
 from kstore.embedded.backups.points.layout import DATA, Extent, Pack, pack_name
 
 MAX_EXTENT_BYTES = 8 << 20
@@ -18,7 +18,7 @@ class Packer:
     """Its methods raise StoreError."""
 
     def __init__(
-        self, store: Store, sequence: int, now_ms: int, present: dict[str, int], advance: Callable[[int], None]
+        self, store: ObjectStore, sequence: int, now_ms: int, present: dict[str, int], advance: Callable[[int], None]
     ) -> None:
         """`present` has the sizes of the packs that earlier attempts at this point have sent, and gets new ones."""
         self._store, self._sequence, self._now_ms = store, sequence, now_ms

@@ -35,14 +35,14 @@ from kstore.server.backends.in_cluster import ClusterBackend
 from kstore.server.backends.kraft.directories import Directories
 from kstore.server.backends.kraft.features import SUPPORTED
 from kstore.server.backends.kraft.member import KraftMember
+from kstore.server.backends.kraft.registries import ONLY_CONTROLLERS, FollowedAcls, FollowedQuotas, FollowedUsers
 from kstore.server.backends.kraft.replicas import all_partitions, apply_partitions, check_strays, stray_check_at_start
-from kstore.server.backends.kraft.stores import ONLY_CONTROLLERS, FollowedAcls, FollowedQuotas, FollowedUsers
 from kstore.server.backends.kraft.topics import KraftTopics
 from kstore.server.config.cluster.controllers import Controllers
 from kstore.server.config.dynamic_config import unusable_values
 from kstore.server.config.usable_values import MIN_ISR
 from kstore.server.context import Context
-from kstore.server.metadata.backend import Features, Reconfigure, Results, Status, Stores, Targets
+from kstore.server.metadata.backend import Features, Reconfigure, Registries, Results, Status, Targets
 from kstore.server.metadata.catalog import apply_configs
 from kstore.server.metadata.contact import LostContact
 from kstore.server.metadata.dialect import KRAFT
@@ -94,9 +94,9 @@ class KraftBackend(ClusterBackend):
         self._alter_partitions = AlterPartitionManager(context, member)
         self._directories = Directories(context, member, FullDisks(context, member, self._fetchers))
         self._boot_id = boot_id or calls.boot_id()
-        # The image that has taken effect, and the stores that follow it.
+        # The image that has taken effect, and the registries that follow it.
         self._applied = ClusterImage()
-        self._stores: list[FollowedAcls | FollowedQuotas] = []
+        self._registries: list[FollowedAcls | FollowedQuotas] = []
         self._logged_values: set[str] = set()
 
     # --- start and end ---
@@ -125,11 +125,11 @@ class KraftBackend(ClusterBackend):
         context.topics = KraftTopics(context, self.member)
         context.producer_ids = ProducerIds(self._claim_producer_ids)
 
-    async def load_stores(self, rules: AccessRules | None, quotas: ClientQuotas) -> Stores:
-        acls, quota_store = None if rules is None else FollowedAcls(rules), FollowedQuotas(quotas)
-        self._stores = [quota_store] if acls is None else [quota_store, acls]
+    async def load_registries(self, rules: AccessRules | None, quotas: ClientQuotas) -> Registries:
+        acls, quota_registry = None if rules is None else FollowedAcls(rules), FollowedQuotas(quotas)
+        self._registries = [quota_registry] if acls is None else [quota_registry, acls]
         self._apply_kept(self._applied)
-        return Stores(acls, FollowedUsers(lambda: self.member.image), quota_store)
+        return Registries(acls, FollowedUsers(lambda: self.member.image), quota_registry)
 
     async def join(self, accept_connections: Callable[[], None]) -> None:
         member, logs = self.member, self._context.replicas.logs
@@ -187,8 +187,8 @@ class KraftBackend(ClusterBackend):
     def _apply_kept(self, image: ClusterImage) -> None:
         """Registrations, ACLs, users and quotas."""
         context, alive = self._context, self._context.replicas.alive
-        for store in self._stores:
-            store.update(image)
+        for registry in self._registries:
+            registry.update(image)
         context.on_users_changed()
         assert alive is not None
         active = {id for id, each in self.member.registrations.items() if each.is_active}

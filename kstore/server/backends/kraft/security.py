@@ -6,8 +6,8 @@ from collections.abc import Callable, Mapping
 from kstore.errors import ConfigError
 from kstore.security.client_security import ClientSecurity
 from kstore.security.jaas import login_of, parse_module, read_section, system_properties
+from kstore.security.key_stores import with_java_trust_store
 from kstore.security.sasl import check_mechanism
-from kstore.security.stores import with_java_trust_store
 from kstore.security.tls import TlsConfig
 from kstore.server.authentication.secured_listener import SECTION, store_versions
 from kstore.server.config.cluster.controllers import Controllers

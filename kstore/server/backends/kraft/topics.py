@@ -11,7 +11,7 @@ from kstore.protocol.headers import encode_request_header
 from kstore.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from kstore.server.backends.kraft import envelope
 from kstore.server.backends.kraft.member import KraftMember
-from kstore.server.backends.kraft.stores import ONLY_CONTROLLERS
+from kstore.server.backends.kraft.registries import ONLY_CONTROLLERS
 from kstore.server.metadata.catalog import Decision
 from kstore.server.replication.member_topics import CREATE_TOPICS_VERSION, TIMEOUT_MS, MemberTopics
 

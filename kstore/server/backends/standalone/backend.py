@@ -25,12 +25,12 @@ from kstore.model import TopicPartition
 from kstore.protocol.messages.metadata_records import FeatureLevelRecord, ProducerIdsRecord
 from kstore.protocol.schema import Message
 from kstore.server.apis import APIS, Apis
-from kstore.server.backends.standalone.access_stores import MetadataAcls, MetadataUsers
+from kstore.server.backends.standalone.access_registries import MetadataAcls, MetadataUsers
 from kstore.server.backends.standalone.lost_partitions import LostPartitions, refusing_losses
 from kstore.server.backends.standalone.metadata_dir import open_metadata, stray_check
 from kstore.server.backends.standalone.metadata_snapshot import write_snapshot
 from kstore.server.backends.standalone.one_directory import leave_other_directories
-from kstore.server.backends.standalone.quota_store import MetadataQuotas
+from kstore.server.backends.standalone.quota_registry import MetadataQuotas
 from kstore.server.backends.standalone.snapshot_offsets import SnapshotService
 from kstore.server.backends.standalone.topics import Topics
 from kstore.server.config.endpoints import Endpoint
@@ -40,8 +40,8 @@ from kstore.server.metadata.backend import (
     MetadataBackend,
     Periodic,
     Reconfigure,
+    Registries,
     Results,
-    Stores,
     Targets,
 )
 from kstore.server.metadata.dialect import KRAFT
@@ -104,10 +104,10 @@ class StandaloneBackend(MetadataBackend):
         with refusing_losses(self._context.replicas.logs):
             await super().load_logs(load)
 
-    async def load_stores(self, rules: AccessRules | None, quotas: ClientQuotas) -> Stores:
+    async def load_registries(self, rules: AccessRules | None, quotas: ClientQuotas) -> Registries:
         acls = None if rules is None else MetadataAcls(self._topics, rules)
         users = MetadataUsers(self._topics, lambda: self._context.on_users_changed())
-        return Stores(acls, users, MetadataQuotas(self._topics, quotas))
+        return Registries(acls, users, MetadataQuotas(self._topics, quotas))
 
     async def join(self, accept_connections: Callable[[], None]) -> None:
         """Becomes the leader of all partitions. A partition that may have lost its tail gets a new leader epoch."""

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 from kstore.cluster.access.rules import AccessRules
 from kstore.cluster.image import ClusterImage, PartitionImage
 from kstore.cluster.zk import stalled
+from kstore.cluster.zk.cluster_znodes import ClusterZnodes
 from kstore.cluster.zk.open_znodes import find_open_znode, refuse_open_secrets
 from kstore.cluster.zk.session import ZkSession
-from kstore.cluster.zk.store import ClusterStore
 from kstore.errors import SessionLostError
 from kstore.log.dirs.manager import LogManager
 from kstore.model import TopicPartition
@@ -22,12 +22,12 @@ from kstore.server.backends.in_cluster import ClusterBackend
 from kstore.server.backends.zookeeper.cluster_member import ClusterMember
 from kstore.server.backends.zookeeper.cluster_topics import ClusterTopics
 from kstore.server.backends.zookeeper.controller_contact import ASK_MS, ControllerContact
+from kstore.server.backends.zookeeper.registries.access import ZooKeeperAcls, ZooKeeperUsers
+from kstore.server.backends.zookeeper.registries.quotas import ZooKeeperQuotas
 from kstore.server.backends.zookeeper.stamp_keeper import LAST_STAMP_S, RAISE_MS
-from kstore.server.backends.zookeeper.stores.access import ZooKeeperAcls, ZooKeeperUsers
-from kstore.server.backends.zookeeper.stores.quotas import ZooKeeperQuotas
 from kstore.server.config.server_config import GROUP_PROTOCOLS
 from kstore.server.context import Context
-from kstore.server.metadata.backend import Dispatch, Periodic, Reconfigure, Results, Status, Stores, Targets
+from kstore.server.metadata.backend import Dispatch, Periodic, Reconfigure, Registries, Results, Status, Targets
 from kstore.server.metadata.contact import LostContact
 from kstore.server.metadata.dialect import ZOOKEEPER
 from kstore.server.metadata.producer_ids import ProducerIds
@@ -67,7 +67,7 @@ class ZooKeeperBackend(ClusterBackend):
         context.topics = ClusterTopics(context, member, member.controller.api, member.config_listener)
         context.producer_ids = ProducerIds(member.claim_producer_ids)
 
-    async def load_stores(self, rules: AccessRules | None, quotas: ClientQuotas) -> Stores:
+    async def load_registries(self, rules: AccessRules | None, quotas: ClientQuotas) -> Registries:
         context, session, on_connected = self._context, self.member.session, self.member.on_connected
         acls = None
         if rules is not None:
@@ -81,10 +81,10 @@ class ZooKeeperBackend(ClusterBackend):
         if context.config.zookeeper_security.set_acl:
             await session.with_retries(lambda: refuse_open_secrets(session))
             context.start_task(_warn_of_open_znodes(session))
-        quota_store = ZooKeeperQuotas(session, quotas, context.clock, context.start_task)
-        await session.with_retries(quota_store.update)
-        on_connected.append(quota_store.update_soon)
-        return Stores(acls, users, quota_store)
+        quota_registry = ZooKeeperQuotas(session, quotas, context.clock, context.start_task)
+        await session.with_retries(quota_registry.update)
+        on_connected.append(quota_registry.update_soon)
+        return Registries(acls, users, quota_registry)
 
     def guard(self, dispatch: Dispatch) -> Dispatch:
         return self.member.first_metadata.before(dispatch)
@@ -141,8 +141,8 @@ class ZooKeeperBackend(ClusterBackend):
         self.member.on_unregistered("a disk hangs")
 
     async def read_states(self, topics: Collection[str]) -> ClusterImage:
-        store = ClusterStore(self.member.session.for_loop(asyncio.get_running_loop()))
-        return ClusterImage(topics=await store.topics(sorted(topics)))
+        cluster_znodes = ClusterZnodes(self.member.session.for_loop(asyncio.get_running_loop()))
+        return ClusterImage(topics=await cluster_znodes.topics(sorted(topics)))
 
     async def prepare_return(self) -> bool:
         return await stalled.prepare_return(self.member.session, self._context.node_id)

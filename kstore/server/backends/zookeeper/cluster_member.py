@@ -16,10 +16,10 @@ from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.cluster.tiered import tiered_topics
 from kstore.cluster.zk.admin_znodes import AdminZnodes
 from kstore.cluster.zk.client_calls import zookeeper_call
-from kstore.cluster.zk.configs import ConfigStore
+from kstore.cluster.zk.cluster_znodes import ClusterZnodes
+from kstore.cluster.zk.configs import ConfigZnodes
 from kstore.cluster.zk.connection.client import sasl_options_of
 from kstore.cluster.zk.session import CONNECTED, LOST, NO_CLUSTER, SUSPENDED, ZkSession
-from kstore.cluster.zk.store import ClusterStore
 from kstore.cluster.zk.znodes import LOG_DIR_EVENT_PREFIX, TopicAssignment, log_dir_event_json
 from kstore.errors import (
     BrokerUnreachableError,
@@ -109,8 +109,8 @@ class ClusterMember:
             security=config.zookeeper_security,
             client=zookeeper,
         )
-        self.store = ClusterStore(self.session)
-        self.configs = ConfigStore(self.session)
+        self.cluster_znodes = ClusterZnodes(self.session)
+        self.configs = ConfigZnodes(self.session)
         self.stamps = StampKeeper(context, self.session)
         self.admin_znodes = AdminZnodes(self.session)
         self.controller = ControllerElection(context, self)
@@ -128,7 +128,7 @@ class ClusterMember:
         refuse_standalone(self._config, [live.path for live in logs.live_dirs])
         await self.session.start(makes_chroot=not logs.cluster_id)
         cluster_id = await self.session.with_retries(lambda: self._find_cluster_id(logs))
-        await self.session.with_retries(self.store.prepare)
+        await self.session.with_retries(self.cluster_znodes.prepare)
         logs.set_owner(cluster_id, await self.session.with_retries(lambda: self._find_broker_id(logs)))
         lock_ids = logs.lock_ids(self._boot_id)
         self._lock_ids = list(lock_ids.values())
@@ -137,12 +137,12 @@ class ClusterMember:
             await self.session.with_retries(lambda: self._encrypt_with_new_secret(logs.node_id))
         await self.session.with_retries(lambda: self.config_listener.read_all(logs.node_id))
         if tiered := tiered_topics(self.image):
-            topics = await self.session.with_retries(lambda: self.store.topics(tiered))
+            topics = await self.session.with_retries(lambda: self.cluster_znodes.topics(tiered))
             refuse_tiered(self._config, self.image._replace(topics=topics), logs.node_id)
 
     async def _find_cluster_id(self, logs: LogManager) -> str:
         """Writes nothing into the ZooKeeper of another cluster, or into an empty one that awaits its backup."""
-        found = await (self.store.stored_cluster_id() if logs.cluster_id else self.store.cluster_id())
+        found = await (self.cluster_znodes.stored_cluster_id() if logs.cluster_id else self.cluster_znodes.cluster_id())
         if found is None or logs.cluster_id not in (None, "", found):
             raise ConfigError(
                 f"{logs.live_dirs[0].path} belongs to cluster {logs.cluster_id}, and zookeeper.connect leads to"
@@ -166,19 +166,19 @@ class ClusterMember:
             return logs.node_id
         if not config.broker_id_generation_enable:
             raise ConfigError("broker.id: none is given, and broker.id.generation.enable is false")
-        broker_id = await self.store.generate_broker_id(config.reserved_broker_max_id)
+        broker_id = await self.cluster_znodes.generate_broker_id(config.reserved_broker_max_id)
         log.info("generated a broker id, broker=%d", broker_id)
         return broker_id
 
     async def register(self) -> None:
         """Registers the broker. The controller may send requests from then on. Raises ConfigError."""
         logs = self._context.replicas.logs
-        brokers = await self.store.brokers()
+        brokers = await self.cluster_znodes.brokers()
         await check_peers(brokers.values(), self._context.config, partial(client_to, self._context))
-        all_names = set(await self.store.topic_names())
-        names = sorted(all_names - set(await self.store.topics_to_delete()))
+        all_names = set(await self.cluster_znodes.topic_names())
+        names = sorted(all_names - set(await self.cluster_znodes.topics_to_delete()))
         self.first_metadata.has_topics = bool(names)
-        assignments = await self.store.assignments(names)
+        assignments = await self.cluster_znodes.assignments(names)
         lost = await self._lost_logs(logs, assignments)
         log_lost_replicas(logs, {key: assignments[key.topic].partitions.get(key.partition, ()) for key in lost})
         claim = self.incarnation.judge(has_loss=bool(lost))
@@ -199,7 +199,7 @@ class ClusterMember:
         }
         if not incomplete:
             return []
-        return lost_logs(logs, (await self.store.topics(sorted(incomplete))).values())
+        return lost_logs(logs, (await self.cluster_znodes.topics(sorted(incomplete))).values())
 
     async def join(self) -> None:
         """Watches the cluster, and becomes the controller if there is none. The broker has to be registered."""
@@ -218,7 +218,7 @@ class ClusterMember:
         while True:
             expirations = self.session.expirations
             try:
-                epoch = await self.store.register(
+                epoch = await self.cluster_znodes.register(
                     self._context.node_id,
                     endpoints,
                     rack=self._config.broker_rack,
@@ -358,19 +358,21 @@ class ClusterMember:
     async def claim_producer_ids(self) -> int:
         """The first id of a new block, directly from ZooKeeper, as the controller would do it. Raises KafkaError."""
         async with zookeeper_call():
-            return await self.store.claim_producer_ids(self._context.node_id, now_ms=self._context.clock.now_ms())
+            return await self.cluster_znodes.claim_producer_ids(
+                self._context.node_id, now_ms=self._context.clock.now_ms()
+            )
 
     async def deleted_partitions(self, partitions: Collection[TopicPartition]) -> set[TopicPartition]:
         """The partitions that do not exist, according to ZooKeeper, because this broker may not know a new topic yet.
 
         The znodes of a deleted topic stay while one of its replicas is down. Raises SessionLostError.
         """
-        store, known = self.store, self.image.topics
+        cluster_znodes, known = self.cluster_znodes, self.image.topics
         names = {key.topic for key in partitions}
         # A deletion counts when the controller has removed the topic from the metadata, because it may refuse it.
         if known and not names <= known.keys():
-            names -= set(await store.topics_to_delete()) - known.keys()
-        topics = await store.topics(sorted(names))
+            names -= set(await cluster_znodes.topics_to_delete()) - known.keys()
+        topics = await cluster_znodes.topics(sorted(names))
         existing = {TopicPartition(topic.name, index) for topic in topics.values() for index in topic.partitions}
         return set(partitions) - existing
 

@@ -19,7 +19,7 @@ from kstore.errors import CorruptMetadataError, SessionLostError
 from kstore.log.topic_keys import KEEP_EVERYTHING
 from kstore.model import TopicPartition
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
-from kstore.server.backends.zookeeper.stores.change_listener import RETRY_S, ChangeListener
+from kstore.server.backends.zookeeper.registries.change_listener import RETRY_S, ChangeListener
 from kstore.server.config.config_keys import without_secrets
 from kstore.server.groups.group_configs import OFFSET_RESET
 from kstore.server.metadata.catalog import configure_logs

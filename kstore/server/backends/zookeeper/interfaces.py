@@ -5,9 +5,9 @@ from typing import Protocol
 
 from kstore.cluster.image import BrokerImage, ClusterImage
 from kstore.cluster.zk.admin_znodes import AdminZnodes
-from kstore.cluster.zk.configs import ConfigStore
+from kstore.cluster.zk.cluster_znodes import ClusterZnodes
+from kstore.cluster.zk.configs import ConfigZnodes
 from kstore.cluster.zk.session import ZkSession
-from kstore.cluster.zk.store import ClusterStore
 from kstore.server.metadata.catalog import Decision
 from kstore.server.metadata.member import Member
 
@@ -15,8 +15,8 @@ from kstore.server.metadata.member import Member
 class ClusterBroker(Member, Protocol):
     image: ClusterImage
     session: ZkSession
-    store: ClusterStore
-    configs: ConfigStore
+    cluster_znodes: ClusterZnodes
+    configs: ConfigZnodes
     admin_znodes: AdminZnodes
     broker_epoch: int
     is_stopping: bool

@@ -86,7 +86,7 @@ async def _read_topic_ids(broker: ClusterBroker, names: list[str]) -> dict[str, 
     while not broker.is_stopping:
         try:
             await broker.configs.sync()
-            return {name: topic.topic_id for name, topic in (await broker.store.assignments(names)).items()}
+            return {name: topic.topic_id for name, topic in (await broker.cluster_znodes.assignments(names)).items()}
         except SessionLostError:
             await sleep(RETRY_S)
     return {}

@@ -166,7 +166,7 @@ def _default_trust(properties: Mapping[str, str]) -> str | None:
     """The certificates of `-Djavax.net.ssl.trustStore`. Raises ConfigError."""
     if not properties:
         return None
-    from kstore.security.stores import read_trust_store, with_java_trust_store
+    from kstore.security.key_stores import read_trust_store, with_java_trust_store
 
     store = read_trust_store(with_java_trust_store({}, properties))
     return None if store is None else store.pem

@@ -10,8 +10,8 @@ from kstore.clock import ManualClock
 from kstore.cluster.zk.notifications import KEPT_MS
 from kstore.cluster.zk.session import Create, Delete
 from kstore.errors import SessionLostError
-from kstore.server.backends.zookeeper.stores import change_listener
-from kstore.server.backends.zookeeper.stores.change_listener import REREAD_KEYS, ChangeListener
+from kstore.server.backends.zookeeper.registries import change_listener
+from kstore.server.backends.zookeeper.registries.change_listener import REREAD_KEYS, ChangeListener
 from tests.cluster.zk.memory_session import memory_session
 
 

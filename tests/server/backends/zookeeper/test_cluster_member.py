@@ -182,7 +182,7 @@ def test_registration_is_retried_after_an_error(returning: ClusterMember, error:
             raise failures.pop()
         return 20
 
-    returning.store = SimpleNamespace(register=register)  # type: ignore[assignment]
+    returning.cluster_znodes = SimpleNamespace(register=register)  # type: ignore[assignment]
     asyncio.run(returning.rejoin())
     assert (returning.is_registered, returning.broker_epoch) == (True, 20)
 
@@ -195,6 +195,6 @@ def test_registration_that_expired_with_its_session_is_repeated(returning: Clust
             returning.session.expirations += 1
         return epochs.pop(0)
 
-    returning.store = SimpleNamespace(register=register)  # type: ignore[assignment]
+    returning.cluster_znodes = SimpleNamespace(register=register)  # type: ignore[assignment]
     asyncio.run(returning.rejoin())
     assert (returning.is_registered, returning.broker_epoch) == (True, 30)

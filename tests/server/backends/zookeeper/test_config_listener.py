@@ -49,7 +49,7 @@ class FakeStore:
 
 class Scene:
     def __init__(self) -> None:
-        self.store = FakeStore()
+        self.config_znodes = FakeStore()
         self.reconfigured: list[ClusterImage] = []
         replicas = SimpleNamespace(logs=SimpleNamespace(logs={}), offline={})
         context = SimpleNamespace(
@@ -59,7 +59,7 @@ class Scene:
         self.member = SimpleNamespace(
             image=ClusterImage(),
             session=memory_session(),
-            configs=self.store,
+            configs=self.config_znodes,
             is_stopping=False,
         )
         self.configs = ConfigListener(context, self.member, self.changed)  # type: ignore[arg-type]
@@ -82,8 +82,8 @@ def test_new_topic_waits_for_its_configuration(monkeypatch) -> None:
 
     async def story() -> None:
         scene = Scene()
-        scene.store.stored[ORDERS] = {"min.insync.replicas": "2"}
-        scene.store.failures = 5
+        scene.config_znodes.stored[ORDERS] = {"min.insync.replicas": "2"}
+        scene.config_znodes.failures = 5
         await scene.configs.read_topics(["orders"])
         assert scene.known == {ORDERS: {"min.insync.replicas": "2"}}
 
@@ -112,11 +112,11 @@ def test_notified_change_is_applied_once() -> None:
     async def story() -> None:
         scene = Scene()
         await scene.configs.update()
-        scene.store.stored = {ORDERS: {"retention.ms": "1"}, (BROKER_RESOURCE, "2"): {"log.retention.ms": "1"}}
+        scene.config_znodes.stored = {ORDERS: {"retention.ms": "1"}, (BROKER_RESOURCE, "2"): {"log.retention.ms": "1"}}
         await scene.notify("topics/orders", "brokers/2")
         await scene.configs.update()
         assert (scene.known, scene.reconfigured) == ({ORDERS: {"retention.ms": "1"}}, [])
-        scene.store.stored[ORDERS] = {}
+        scene.config_znodes.stored[ORDERS] = {}
         await scene.configs.update()
         assert scene.known == {ORDERS: {"retention.ms": "1"}}
         await scene.notify("topics/orders")
@@ -134,7 +134,7 @@ def test_first_configuration_of_this_broker_reconfigures_it(is_missed: bool) -> 
         scene = Scene()
         await scene.configs.read_all(1)
         mine = (BROKER_RESOURCE, "1")
-        scene.store.stored[mine] = {"log.retention.ms": "1"}
+        scene.config_znodes.stored[mine] = {"log.retention.ms": "1"}
         await scene.notify("brokers/1")
         if is_missed:
             await scene.member.session.multi([Delete(f"{CHANGE_PREFIX}{0:010}")])
@@ -148,10 +148,10 @@ def test_everything_is_read_despite_a_damaged_znode() -> None:
     async def story() -> None:
         scene = Scene()
         scene.member.image = ClusterImage(configs={LETTERS: {"retention.ms": "1"}})
-        scene.store.stored = {ORDERS: {"retention.ms": "2"}}
+        scene.config_znodes.stored = {ORDERS: {"retention.ms": "2"}}
         damaged = (TOPIC_RESOURCE, "damaged")
-        scene.store.stored[damaged] = {}
-        scene.store.damaged.add(damaged)
+        scene.config_znodes.stored[damaged] = {}
+        scene.config_znodes.damaged.add(damaged)
         await scene.configs.update()
         assert scene.known == {ORDERS: {"retention.ms": "2"}, damaged: KEEP_EVERYTHING}
 
@@ -162,11 +162,11 @@ def test_topic_with_a_damaged_znode_keeps_its_records_until_the_repair() -> None
     async def story() -> None:
         scene = Scene()
         scene.member.image = ClusterImage(configs={LETTERS: {"retention.ms": "1"}})
-        scene.store.damaged = {ORDERS, LETTERS}
+        scene.config_znodes.damaged = {ORDERS, LETTERS}
         await scene.configs.read_topics(["orders", "letters"])
         assert scene.known == {ORDERS: KEEP_EVERYTHING, LETTERS: {"retention.ms": "1"}}
-        scene.store.damaged.clear()
-        scene.store.stored = {ORDERS: {}, LETTERS: {}}
+        scene.config_znodes.damaged.clear()
+        scene.config_znodes.stored = {ORDERS: {}, LETTERS: {}}
         await scene.configs.read_topics(["orders", "letters"])
         assert scene.known == {}
 
@@ -179,9 +179,9 @@ def test_changes_that_are_read_together_are_applied_together() -> None:
     async def story() -> None:
         scene = Scene()
         scene.member.image = ClusterImage(configs={LETTERS: {"retention.ms": "1"}})
-        scene.store.stored = {(TOPIC_RESOURCE, f"topic-{number}"): {"retention.ms": "2"} for number in range(5)}
-        expected, scene.store.stored[LETTERS] = dict(scene.store.stored), {}
-        await scene.configs.read_topics([name for _, name in scene.store.stored])
+        scene.config_znodes.stored = {(TOPIC_RESOURCE, f"topic-{number}"): {"retention.ms": "2"} for number in range(5)}
+        expected, scene.config_znodes.stored[LETTERS] = dict(scene.config_znodes.stored), {}
+        await scene.configs.read_topics([name for _, name in scene.config_znodes.stored])
         assert (scene.known, scene.changes) == (expected, 1)
 
     asyncio.run(story())
@@ -190,20 +190,20 @@ def test_changes_that_are_read_together_are_applied_together() -> None:
 def test_slow_read_does_not_bring_back_an_old_configuration() -> None:
     async def run() -> None:
         scene, has_read, may_end = Scene(), asyncio.Event(), asyncio.Event()
-        read = scene.store.read
+        read = scene.config_znodes.read
 
         async def slow_read(resources: Iterable[Resource]) -> dict[Resource, StoredConfig]:
-            scene.store.read = read  # type: ignore[method-assign]
+            scene.config_znodes.read = read  # type: ignore[method-assign]
             found = await read(resources)
             has_read.set()
             await may_end.wait()
             return found
 
-        scene.store.read = slow_read  # type: ignore[method-assign]
-        scene.store.stored[ORDERS] = {"retention.ms": "1000"}
+        scene.config_znodes.read = slow_read  # type: ignore[method-assign]
+        scene.config_znodes.stored[ORDERS] = {"retention.ms": "1000"}
         first = asyncio.ensure_future(scene.configs.read_topics(["orders"]))
         await has_read.wait()
-        scene.store.stored[ORDERS] = {"retention.ms": "-1"}
+        scene.config_znodes.stored[ORDERS] = {"retention.ms": "-1"}
         asyncio.get_running_loop().call_soon(may_end.set)
         await scene.configs.read_topics(["orders"])
         await first

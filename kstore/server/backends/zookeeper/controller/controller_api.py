@@ -113,7 +113,7 @@ class ControllerApi:
     ) -> Responses:
         async def create(topic: TopicImage) -> None:
             configs = changes.configs.get((TOPIC_RESOURCE, topic.name), {})
-            if not await self._broker.store.create_topic(topic, configs, self._term.controller_epoch):
+            if not await self._broker.cluster_znodes.create_topic(topic, configs, self._term.controller_epoch):
                 refusals[topic.name] = worded(
                     TopicAlreadyExistsError(f"topic {topic.name!r} already exists or is being deleted"),
                     f"Topic '{topic.name}' already exists.",
@@ -149,7 +149,7 @@ class ControllerApi:
                 return known._replace(partitions={**known.partitions, **new})
 
             try:
-                await self._broker.store.change_assignment(name, with_new, self._term.controller_epoch)
+                await self._broker.cluster_znodes.change_assignment(name, with_new, self._term.controller_epoch)
             except NotControllerError:
                 raise
             except KafkaError as error:
@@ -160,7 +160,7 @@ class ControllerApi:
         return await self._executor.execute(await in_slices(decisions.on_topics_created(expanded))) if expanded else []
 
     async def _delete_topics(self, changes: TopicChangeSet) -> Responses:
-        await pipelined(self._broker.store.request_deletion, changes.deleted)
+        await pipelined(self._broker.cluster_znodes.request_deletion, changes.deleted)
         return await self._executor.delete_topics(changes.deleted)
 
     # --- ISR and shutdown ---
@@ -235,7 +235,7 @@ class ControllerApi:
         """Reserves a block of producer ids, and returns the first."""
         self._term.decisions()
         try:
-            return await self._broker.store.claim_producer_ids(broker_id, now_ms=now_ms)
+            return await self._broker.cluster_znodes.claim_producer_ids(broker_id, now_ms=now_ms)
         except SessionLostError as error:
             raise NotControllerError(str(error)) from None
         except CorruptMetadataError as error:

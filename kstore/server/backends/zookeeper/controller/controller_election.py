@@ -64,12 +64,12 @@ class ControllerElection:
                         await self.watches.check_all()
 
     async def _check(self) -> None:
-        store, me = self._broker.store, self._context.node_id
-        self.known_id = await store.controller_id(watcher=self._on_controller_changed)
+        cluster_znodes, me = self._broker.cluster_znodes, self._context.node_id
+        self.known_id = await cluster_znodes.controller_id(watcher=self._on_controller_changed)
         if self.known_id == me and not self.is_active:
             # Give up /controller, which names this broker although it is not active. The znode is left from a failed
             # term, from an election whose response was lost, or from an earlier session, which will expire.
-            await store.step_down()
+            await cluster_znodes.step_down()
             self._check_later()
             return
         if self.known_id is not None:
@@ -81,7 +81,7 @@ class ControllerElection:
         if self.term.is_paused or self._context.hung_disks.is_leaving:
             self._check_later()
             return
-        controller_epoch = await store.elect(me, self._context.clock.now_ms())
+        controller_epoch = await cluster_znodes.elect(me, self._context.clock.now_ms())
         if controller_epoch is None:
             self._check_later()
             return

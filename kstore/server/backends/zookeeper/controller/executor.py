@@ -68,7 +68,7 @@ class PlanExecutor:
         """
         decisions, controller_epoch = self._term.decisions(), self._term.controller_epoch
         await self._write_assignments(plan, plan.starting)
-        versions = await self._broker.store.write_states(plan.writes, controller_epoch) if plan.writes else {}
+        versions = await self._broker.cluster_znodes.write_states(plan.writes, controller_epoch) if plan.writes else {}
         conflicts = [key for key, version in versions.items() if version is None]
         if not self._term.is_current(decisions):
             raise ControllerMovedError("the controller's term ended during a write")
@@ -128,14 +128,14 @@ class PlanExecutor:
 
         async def write(name: str) -> None:
             change = partial(with_replicas, partitions=by_topic[name])
-            await self._broker.store.change_assignment(name, change, self._term.controller_epoch)
+            await self._broker.cluster_znodes.change_assignment(name, change, self._term.controller_epoch)
 
         await pipelined(write, by_topic)
 
     async def _refresh(self, keys: Sequence[TopicPartition]) -> Responses:
         """Reads states that another writer changed first, and decides again."""
         decisions = self._term.decisions()
-        topics = await self._broker.store.topics(list(dict.fromkeys(key.topic for key in keys)))
+        topics = await self._broker.cluster_znodes.topics(list(dict.fromkeys(key.topic for key in keys)))
         states = {
             key: topics[key.topic].partitions[key.partition]
             for key in keys

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 from kstore.cluster.controller.broker_requests import BrokerRequest, ControllerResponse
 from kstore.cluster.controller.controller_decisions import ControllerDecisions
+from kstore.cluster.zk.cluster_znodes import TOPICS_DELETED_AT_ONCE
 from kstore.cluster.zk.pipeline import chunks_of
-from kstore.cluster.zk.store import TOPICS_DELETED_AT_ONCE
 from kstore.error_names import error_name
 from kstore.errors import NONE, KafkaStorageError
 from kstore.model import TopicPartition
@@ -69,7 +69,7 @@ class BrokerResponses:
         async def remove(decisions: ControllerDecisions) -> None:
             removed = [name for name in names if name in decisions.deleting]
             for chunk in chunks_of(removed, TOPICS_DELETED_AT_ONCE):
-                await self._broker.store.delete_topics(chunk, self._term.controller_epoch)
+                await self._broker.cluster_znodes.delete_topics(chunk, self._term.controller_epoch)
                 for name in chunk:
                     log.info("topic %s: deleted", name)
             decisions.on_topics_removed(removed)

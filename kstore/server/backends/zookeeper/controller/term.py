@@ -129,7 +129,7 @@ class ControllerTerm:
             self._paused_until = asyncio.get_running_loop().time() + PAUSE_S
             self._check_later()
             with suppress(SessionLostError):
-                await self._broker.store.step_down()
+                await self._broker.cluster_znodes.step_down()
             raise NotControllerError(str(error)) from None
 
     async def run(

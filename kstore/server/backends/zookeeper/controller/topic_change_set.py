@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 
 from kstore.cluster.image import ClusterImage, PartitionImage, TopicImage
+from kstore.cluster.zk.cluster_znodes import new_partition
 from kstore.cluster.zk.configs import Resource
-from kstore.cluster.zk.store import new_partition
 from kstore.errors import PolicyViolationError
 from kstore.protocol.messages.metadata_records import ConfigRecord, PartitionRecord, RemoveTopicRecord, TopicRecord
 from kstore.protocol.schema import Message

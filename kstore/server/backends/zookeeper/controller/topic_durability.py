@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import TypeVar
 
 from kstore.cluster.image import TOPIC_RESOURCE
-from kstore.cluster.zk.configs import ConfigStore
+from kstore.cluster.zk.configs import ConfigZnodes
 from kstore.cluster.zk.pipeline import pipelined
 from kstore.cluster.zk.znodes import INT32_MAX
 from kstore.config_def import KeyValue
@@ -31,7 +31,7 @@ class TopicDurability:
     `config` returns the current configuration of this broker, which has the defaults. It may change at run time.
     """
 
-    def __init__(self, config: Callable[[], ServerConfig], configs: ConfigStore) -> None:
+    def __init__(self, config: Callable[[], ServerConfig], configs: ConfigZnodes) -> None:
         self._config = config
         self._configs = configs
 

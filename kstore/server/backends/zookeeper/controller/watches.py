@@ -45,7 +45,7 @@ class ControllerWatches:
 
     async def start_term(self, decisions: ControllerDecisions, controller_epoch: ControllerEpoch) -> None:
         """Reads the state of the cluster, elects leaders, and continues what an earlier controller has started."""
-        store, znodes = self._broker.store, self._broker.admin_znodes
+        cluster_znodes, znodes = self._broker.cluster_znodes, self._broker.admin_znodes
         self._decisions = decisions
         self._pending.clear()
         self._changed_topics.clear()
@@ -54,8 +54,8 @@ class ControllerWatches:
         await znodes.delete_notifications(reports, controller_epoch)
         changes = await znodes.isr_changes(watcher=self._watcher(decisions, self.on_isr_changes))
         await znodes.delete_notifications(changes, controller_epoch)
-        brokers = await store.brokers(watcher=self._watcher(decisions, self.on_brokers))
-        names = await store.topic_names(watcher=self._watcher(decisions, self.on_topics))
+        brokers = await cluster_znodes.brokers(watcher=self._watcher(decisions, self.on_brokers))
+        names = await cluster_znodes.topic_names(watcher=self._watcher(decisions, self.on_topics))
         topics = await self._with_ids(await self._read_topics(decisions, names), controller_epoch)
         to_delete = await self._read_deletions(decisions, set(names), controller_epoch)
         self._term.start(decisions, controller_epoch)
@@ -69,20 +69,20 @@ class ControllerWatches:
         self, decisions: ControllerDecisions, names: Container[str], controller_epoch: ControllerEpoch
     ) -> list[str]:
         """Topics to delete. `names` are the existing topics."""
-        store = self._broker.store
-        to_delete = await store.topics_to_delete(watcher=self._watcher(decisions, self.on_deletions))
+        cluster_znodes = self._broker.cluster_znodes
+        to_delete = await cluster_znodes.topics_to_delete(watcher=self._watcher(decisions, self.on_deletions))
         if not self._context.config.delete_topic_enable:
             for name in to_delete:
                 await self._refuse_deletion(name, controller_epoch)
             return []
         for name in [name for name in to_delete if name not in names]:
             # Finish the deletion, so that a later topic with this name is not deleted (KafkaController.scala).
-            await store.delete_topics([name], controller_epoch)
+            await cluster_znodes.delete_topics([name], controller_epoch)
         return [name for name in to_delete if name in names]
 
     async def _refuse_deletion(self, name: str, controller_epoch: ControllerEpoch) -> None:
         log.warning("topic %s: not deleted, because delete.topic.enable is false", name)
-        await self._broker.store.refuse_deletion(name, controller_epoch)
+        await self._broker.cluster_znodes.refuse_deletion(name, controller_epoch)
 
     async def check_all(self) -> None:
         """Reads all watched znodes again after a lost connection, because watches may have been lost with it."""
@@ -102,14 +102,14 @@ class ControllerWatches:
     # --- events ---
 
     async def on_brokers(self, decisions: ControllerDecisions) -> None:
-        brokers = await self._broker.store.brokers(watcher=self._watcher(decisions, self.on_brokers))
+        brokers = await self._broker.cluster_znodes.brokers(watcher=self._watcher(decisions, self.on_brokers))
         self._executor.sync_channels(brokers)
         plan = await in_slices(decisions.on_brokers_changed(brokers))
         await self._executor.execute_and_follow_up(plan)
 
     async def on_topics(self, decisions: ControllerDecisions) -> None:
         """Handles topics that were created or removed in ZooKeeper without this controller, for example by a script."""
-        names = await self._broker.store.topic_names(watcher=self._watcher(decisions, self.on_topics))
+        names = await self._broker.cluster_znodes.topic_names(watcher=self._watcher(decisions, self.on_topics))
         known = decisions.image.topics
         new = await self._read_topics(decisions, [name for name in names if name not in known])
         if new:
@@ -130,12 +130,12 @@ class ControllerWatches:
             await self.on_topics(decisions)  # look for new topics, because a damaged znode may have been repaired
 
     async def _add_partitions(self, decisions: ControllerDecisions, names: Sequence[str]) -> None:
-        store, expanded = self._broker.store, {}
+        cluster_znodes, expanded = self._broker.cluster_znodes, {}
         # Most changes are this controller's own, and need no read of the topic's partition states.
-        assignments = await store.assignments(names, watcher=self._topic_watcher(decisions))
+        assignments = await cluster_znodes.assignments(names, watcher=self._topic_watcher(decisions))
         topics = decisions.image.topics
         grown = [name for name, each in assignments.items() if each.partitions.keys() - topics[name].partitions.keys()]
-        for name, topic in (await store.topics(grown)).items():
+        for name, topic in (await cluster_znodes.topics(grown)).items():
             known = decisions.image.topics[name]
             if topic.id == known.id and topic.partitions.keys() - known.partitions.keys():
                 expanded[name] = topic
@@ -147,16 +147,16 @@ class ControllerWatches:
             await self._executor.execute(await in_slices(decisions.on_topics_created(expanded)))
 
     async def on_deletions(self, decisions: ControllerDecisions) -> None:
-        store, controller_epoch = self._broker.store, self._term.controller_epoch
+        cluster_znodes, controller_epoch = self._broker.cluster_znodes, self._term.controller_epoch
         accepted = []
-        for name in await store.topics_to_delete(watcher=self._watcher(decisions, self.on_deletions)):
+        for name in await cluster_znodes.topics_to_delete(watcher=self._watcher(decisions, self.on_deletions)):
             if name not in decisions.image.topics:
                 await self.on_topics(decisions)  # look for new topics, because it may have just been created
             if name not in decisions.image.topics and await self._broker.configs.topic_exists(name):
                 log.warning("topic %s: not deleted, because its znode is damaged", name)
             elif name not in decisions.image.topics:
                 log.warning("topic %r: not deleted, because it does not exist", name)
-                await store.refuse_deletion(name, controller_epoch)
+                await cluster_znodes.refuse_deletion(name, controller_epoch)
             elif not self._context.config.delete_topic_enable:
                 await self._refuse_deletion(name, controller_epoch)
             elif name not in decisions.deleting:
@@ -182,7 +182,7 @@ class ControllerWatches:
         changes = await znodes.isr_changes(watcher=self._watcher(decisions, self.on_isr_changes))
         keys = list(dict.fromkeys(key for changed in changes.values() for key in changed or ()))
         if keys:
-            topics = await self._broker.store.topics(list(dict.fromkeys(key.topic for key in keys)))
+            topics = await self._broker.cluster_znodes.topics(list(dict.fromkeys(key.topic for key in keys)))
             states = {
                 key: topics[key.topic].partitions[key.partition]
                 for key in keys
@@ -253,11 +253,11 @@ class ControllerWatches:
 
     async def watch_topics(self, decisions: ControllerDecisions, names: Iterable[str]) -> None:
         """Watches topics that this controller has just created."""
-        await self._broker.store.watch_topics(list(names), self._topic_watcher(decisions))
+        await self._broker.cluster_znodes.watch_topics(list(names), self._topic_watcher(decisions))
 
     async def _read_topics(self, decisions: ControllerDecisions, names: Iterable[str]) -> dict[str, TopicImage]:
         """Reads topics and watches their znodes."""
-        return await self._broker.store.topics(list(names), watcher=self._topic_watcher(decisions))
+        return await self._broker.cluster_znodes.topics(list(names), watcher=self._topic_watcher(decisions))
 
     def _topic_watcher(self, decisions: ControllerDecisions) -> Callable[[str], None]:
         on_change = self._watcher(decisions, self._on_changed_topics)
@@ -279,6 +279,6 @@ class ControllerWatches:
             def with_id(known: TopicAssignment) -> TopicAssignment:
                 return known if known.topic_id is not None else known._replace(topic_id=random_uuid())
 
-            assignment = await self._broker.store.change_assignment(name, with_id, controller_epoch)
+            assignment = await self._broker.cluster_znodes.change_assignment(name, with_id, controller_epoch)
             topics[name] = topics[name]._replace(id=assignment.topic_id or ZERO_UUID)
         return topics

@@ -46,6 +46,6 @@ async def _may_be_registered(member: ClusterMember, broker_epoch: int) -> bool:
         return True
     try:
         async with zookeeper_call():
-            return any(each.epoch == broker_epoch for each in (await member.store.brokers()).values())
+            return any(each.epoch == broker_epoch for each in (await member.cluster_znodes.brokers()).values())
     except KafkaError:
         return True

@@ -15,8 +15,8 @@ from kstore.cluster.controller.broker_requests import BrokerRequest
 from kstore.cluster.controller.controller_decisions import PREFERRED, UNCLEAN
 from kstore.cluster.controller.last_replica_standing import LogEnd, LogEndQuery
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, ClusterImage, PartitionImage, TopicImage
+from kstore.cluster.zk.cluster_znodes import assignment_of, new_partition
 from kstore.cluster.zk.configs import Resource, StoredConfig
-from kstore.cluster.zk.store import assignment_of, new_partition
 from kstore.cluster.zk.znodes import ControllerEpoch, TopicAssignment
 from kstore.errors import (
     CorruptMetadataError,
@@ -140,7 +140,7 @@ class FakeConfigs:
 
 class Scene:
     def __init__(self, directory: Path, properties: Mapping[str, str]) -> None:
-        self.store = FakeStore()
+        self.cluster_znodes = FakeStore()
         self._tasks: set[asyncio.Task[None]] = set()
         own = {"broker.id": "1", "zookeeper.connect": "unused", "log.dirs": str(directory)}
         self.configs = FakeConfigs()
@@ -156,7 +156,7 @@ class Scene:
         )
         member = SimpleNamespace(
             session=memory_session(),
-            store=self.store,
+            cluster_znodes=self.cluster_znodes,
             admin_znodes=FakeAdminZnodes(),
             configs=self.configs,
             image=ClusterImage(),
@@ -204,12 +204,12 @@ def test_failed_start_of_term_is_retried(tmp_path: Path, error: Exception, monke
     monkeypatch.setattr("kstore.server.backends.zookeeper.controller.controller_election.CHECK_AGAIN_S", 0)
 
     async def story(scene: Scene) -> None:
-        scene.store.failures.append(error)
+        scene.cluster_znodes.failures.append(error)
         await scene.controller.check()
-        assert (scene.controller.is_active, scene.store.held_by) == (False, None)
+        assert (scene.controller.is_active, scene.cluster_znodes.held_by) == (False, None)
         while not scene.controller.is_active:
             await asyncio.sleep(0)
-        assert (scene.store.held_by, scene.controller.term.controller_epoch.epoch) == (1, 2)
+        assert (scene.cluster_znodes.held_by, scene.controller.term.controller_epoch.epoch) == (1, 2)
 
     played(tmp_path, story)
 
@@ -225,7 +225,7 @@ def test_failed_event_ends_term_but_refusal_does_not(tmp_path: Path) -> None:
                 raise UnknownTopicOrPartitionError("a wish is refused")
         assert scene.controller.is_active
         await scene.controller.term.run(fails)
-        assert (scene.controller.is_active, scene.store.held_by) == (False, None)
+        assert (scene.controller.is_active, scene.cluster_znodes.held_by) == (False, None)
         with pytest.raises(NotControllerError):
             async with scene.controller.term.event():
                 pass
@@ -237,22 +237,22 @@ def test_new_controller_respects_delete_topic_enable(tmp_path: Path) -> None:
     """The setting also applies to deletion requests from before the election."""
 
     async def story(scene: Scene) -> None:
-        scene.store.there = {"orders": topic(1)}
-        scene.store.deletion_requests = ["orders", "gone"]
+        scene.cluster_znodes.there = {"orders": topic(1)}
+        scene.cluster_znodes.deletion_requests = ["orders", "gone"]
         await scene.controller.check()
         assert scene.controller.term.decisions().deleting == {}
-        assert (scene.store.deletion_requests, scene.store.removed) == ([], [])
+        assert (scene.cluster_znodes.deletion_requests, scene.cluster_znodes.removed) == ([], [])
 
     played(tmp_path, story, {"delete.topic.enable": "false"})
 
 
 def test_new_controller_continues_deletions(tmp_path: Path) -> None:
     async def story(scene: Scene) -> None:
-        scene.store.there = {"orders": topic(1)}
-        scene.store.deletion_requests = ["orders", "gone"]
+        scene.cluster_znodes.there = {"orders": topic(1)}
+        scene.cluster_znodes.deletion_requests = ["orders", "gone"]
         await scene.controller.check()
         assert scene.controller.term.decisions().deleting == {"orders": set()}
-        assert scene.store.removed == ["gone"]
+        assert scene.cluster_znodes.removed == ["gone"]
 
     played(tmp_path, story)
 
@@ -261,15 +261,15 @@ def test_topic_being_deleted_gets_no_partitions(tmp_path: Path) -> None:
     """The deletion would wait forever for the new partition's replicas, because no broker creates them."""
 
     async def story(scene: Scene) -> None:
-        scene.store.there = {"orders": topic(1)}
-        scene.store.deletion_requests = ["orders"]
+        scene.cluster_znodes.there = {"orders": topic(1)}
+        scene.cluster_znodes.deletion_requests = ["orders"]
         await scene.controller.check()
         more = PartitionRecord(topic_id=ID, partition_id=1, replicas=[1])
         with pytest.raises(PartlyRefusedError) as refused:
             await scene.controller.api.change_topics(lambda _image: [more])
         assert [type(each) for each in refused.value.refusals.values()] == [InvalidTopicError]
         assert list(scene.controller.term.decisions().image.topics["orders"].partitions) == [0]
-        assert scene.store.assigned == []
+        assert scene.cluster_znodes.assigned == []
 
     played(tmp_path, story)
 
@@ -280,8 +280,8 @@ def test_isr_changes_of_all_partitions_cost_no_more_than_their_number(tmp_path: 
 
     async def story(scene: Scene, size: int) -> None:
         state = PartitionImage((1, 2), isr=(1,), leader=1, leader_epoch=0, partition_epoch=0)
-        scene.store.there = {"orders": TopicImage("orders", ID, dict.fromkeys(range(size), state))}
-        scene.store.alive = {id: BrokerImage(id, (), epoch=id) for id in (1, 2)}
+        scene.cluster_znodes.there = {"orders": TopicImage("orders", ID, dict.fromkeys(range(size), state))}
+        scene.cluster_znodes.alive = {id: BrokerImage(id, (), epoch=id) for id in (1, 2)}
         await scene.controller.check()
         proposal = IsrProposal(1, leader_epoch=0, partition_epoch=0, isr=dict.fromkeys((1, 2), UNKNOWN_EPOCH))
         proposals = {TopicPartition("orders", index): proposal for index in range(size)}
@@ -303,14 +303,14 @@ def test_reassignments_that_become_ready_together_share_a_write_of_their_topic(
 
     async def story(scene: Scene) -> None:
         state = PartitionImage((1, 2), isr=(1,), leader=1, leader_epoch=0, partition_epoch=0, adding_replicas=(2,))
-        scene.store.there = {"orders": TopicImage("orders", ID, dict.fromkeys(range(10), state))}
-        scene.store.alive = {id: BrokerImage(id, (), epoch=id) for id in (1, 2)}
+        scene.cluster_znodes.there = {"orders": TopicImage("orders", ID, dict.fromkeys(range(10), state))}
+        scene.cluster_znodes.alive = {id: BrokerImage(id, (), epoch=id) for id in (1, 2)}
         await scene.controller.check()
         proposal = IsrProposal(1, leader_epoch=1, partition_epoch=1, isr=dict.fromkeys((1, 2), UNKNOWN_EPOCH))
         for index in range(10):
             await scene.controller.api.alter_partitions({TopicPartition("orders", index): proposal}, broker_epoch=1)
         await scene.at_rest()
-        assert (await scene.controller.api.reassignments(), len(scene.store.assigned)) == ({}, 2)
+        assert (await scene.controller.api.reassignments(), len(scene.cluster_znodes.assigned)) == ({}, 2)
 
     played(tmp_path, story, {"auto.leader.rebalance.enable": "false"})
 
@@ -319,8 +319,8 @@ def test_reassignment_in_slices_has_the_same_plan(tmp_path: Path) -> None:
     async def story(scene: Scene) -> None:
         size = 2 * DECISIONS_AT_ONCE + 1
         state = PartitionImage((1, 2), isr=(1, 2), leader=1, leader_epoch=0, partition_epoch=0)
-        scene.store.there = {"orders": TopicImage("orders", ID, dict.fromkeys(range(size), state))}
-        scene.store.alive = {id: BrokerImage(id, (), epoch=id) for id in (1, 2, 3)}
+        scene.cluster_znodes.there = {"orders": TopicImage("orders", ID, dict.fromkeys(range(size), state))}
+        scene.cluster_znodes.alive = {id: BrokerImage(id, (), epoch=id) for id in (1, 2, 3)}
         await scene.controller.check()
         choices = [(1,), (1, 3), (1, 2), None]
         targets = {TopicPartition("orders", index): choices[index % len(choices)] for index in range(size)}
@@ -369,21 +369,23 @@ def test_removed_replicas_are_stopped_before_the_assignment_is_written(
     """In the other order, a controller that dies between the two steps would leave a replica undeleted."""
 
     async def story(scene: Scene) -> None:
-        store = scene.store
-        store.alive = {id: BrokerImage(id, (BrokerEndpoint("PLAINTEXT", "127.0.0.1", 1),), None, id) for id in (1, 2)}
+        cluster_znodes = scene.cluster_znodes
+        cluster_znodes.alive = {
+            id: BrokerImage(id, (BrokerEndpoint("PLAINTEXT", "127.0.0.1", 1),), None, id) for id in (1, 2)
+        }
         moving = PartitionImage((1, 2), isr=(1, 2), leader=1, leader_epoch=3, partition_epoch=4, removing_replicas=(2,))
-        store.there = {"orders": TopicImage("orders", ID, {0: moving})}
+        cluster_znodes.there = {"orders": TopicImage("orders", ID, {0: moving})}
         assigned_when_sent: list[int] = []
 
         def send(requests: Iterable[BrokerRequest]) -> list[Any]:
             if any(isinstance(request.message, StopReplicaRequest) for request in requests):
-                assigned_when_sent.append(len(store.assigned))
+                assigned_when_sent.append(len(cluster_znodes.assigned))
             return []
 
         monkeypatch.setattr(scene.controller.executor, "send", send)
         await scene.controller.check()
         assert assigned_when_sent == [0]
-        assert [(each.partitions, each.removing) for each in store.assigned] == [({0: (1,)}, {})]
+        assert [(each.partitions, each.removing) for each in cluster_znodes.assigned] == [({0: (1,)}, {})]
 
     played(tmp_path, story)
 
@@ -394,17 +396,17 @@ def test_several_fired_watches_cause_one_check(tmp_path: Path) -> None:
     async def story(scene: Scene) -> None:
         for _ in range(3):
             await scene.controller.check()
-        fired, scene.store.watchers = scene.store.watchers, []
+        fired, scene.cluster_znodes.watchers = scene.cluster_znodes.watchers, []
         assert len(fired) == 3
         for watcher in fired:
             watcher()
-        while not scene.store.watchers:
+        while not scene.cluster_znodes.watchers:
             await asyncio.sleep(0)
         await scene.controller.check()
-        assert len(scene.store.watchers) == 2
+        assert len(scene.cluster_znodes.watchers) == 2
         # A watch that fires later causes a check again.
-        scene.store.watchers[0]()
-        while len(scene.store.watchers) < 3:
+        scene.cluster_znodes.watchers[0]()
+        while len(scene.cluster_znodes.watchers) < 3:
             await asyncio.sleep(0)
 
     played(tmp_path, story)
@@ -443,9 +445,9 @@ def compared(
 
     async def story(scene: Scene) -> None:
         lost = PartitionImage((1, 2, 3), (2,), leader=-1, leader_epoch=3, partition_epoch=4, incarnations={2: "before"})
-        scene.store.there = {"orders": TopicImage("orders", ID, {0: lost})}
+        scene.cluster_znodes.there = {"orders": TopicImage("orders", ID, {0: lost})}
         endpoints = (BrokerEndpoint("PLAINTEXT", "127.0.0.1", 1),)
-        scene.store.alive = {id: BrokerImage(id, endpoints, None, id, "after") for id in (1, 2)}
+        scene.cluster_znodes.alive = {id: BrokerImage(id, endpoints, None, id, "after") for id in (1, 2)}
         scene.configs.stored = {"orders": {"min.insync.replicas": str(copies)}}
         replicas = Replicas(scene, monkeypatch, *answers)
         await scene.controller.check()
@@ -477,8 +479,10 @@ def test_malformed_reply_does_not_end_comparison(tmp_path: Path, monkeypatch: py
 def test_unclean_election_asks_for_log_ends_first(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def story(scene: Scene) -> None:
         lost = PartitionImage((3, 1, 2), (3,), leader=-1, leader_epoch=3, partition_epoch=4)
-        scene.store.there = {"orders": TopicImage("orders", ID, {0: lost})}
-        scene.store.alive = {id: BrokerImage(id, (BrokerEndpoint("PLAINTEXT", "h", 1),), None, id) for id in (1, 2)}
+        scene.cluster_znodes.there = {"orders": TopicImage("orders", ID, {0: lost})}
+        scene.cluster_znodes.alive = {
+            id: BrokerImage(id, (BrokerEndpoint("PLAINTEXT", "h", 1),), None, id) for id in (1, 2)
+        }
         replicas = Replicas(scene, monkeypatch, {1: 4, 2: 5})
         await scene.controller.check()
         elect = scene.controller.api.elect_leaders
@@ -495,12 +499,12 @@ def test_unclean_election_asks_for_log_ends_first(tmp_path: Path, monkeypatch: p
 
 def test_states_are_read_again_only_for_a_topic_that_has_grown(tmp_path: Path) -> None:
     async def story(scene: Scene) -> None:
-        scene.store.there["orders"] = topic(1)
+        scene.cluster_znodes.there["orders"] = topic(1)
         await scene.controller.check()
         decisions, watches = scene.controller.term.decisions(), scene.controller.watches
-        with patch.object(scene.store, "topics", wraps=scene.store.topics) as read:
+        with patch.object(scene.cluster_znodes, "topics", wraps=scene.cluster_znodes.topics) as read:
             await watches._add_partitions(decisions, ["orders"])
-            scene.store.there["orders"] = TopicImage("orders", ID, dict.fromkeys((0, 1), new_partition((1,))))
+            scene.cluster_znodes.there["orders"] = TopicImage("orders", ID, dict.fromkeys((0, 1), new_partition((1,))))
             await watches._add_partitions(decisions, ["orders"])
         assert [call.args[0] for call in read.call_args_list] == [[], ["orders"]]
         assert len(decisions.image.topics["orders"].partitions) == 2
@@ -514,9 +518,9 @@ def test_term_that_ends_in_a_pause_of_its_first_plan_writes_nothing(
     monkeypatch.setattr("kstore.server.time_slices.SLICE_S", -1)
 
     async def story(scene: Scene) -> None:
-        scene.store.there["orders"], scene.store.alive = topic(1), {1: BrokerImage(1, (), epoch=5)}
+        scene.cluster_znodes.there["orders"], scene.cluster_znodes.alive = topic(1), {1: BrokerImage(1, (), epoch=5)}
         asyncio.get_running_loop().call_soon(scene.controller.resign, "the session has expired")
-        with patch.object(scene.store, "write_states") as write_states:
+        with patch.object(scene.cluster_znodes, "write_states") as write_states:
             await scene.controller.check()
         assert not scene.controller.is_active
         write_states.assert_not_called()

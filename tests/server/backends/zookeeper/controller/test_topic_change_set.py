@@ -4,7 +4,7 @@ import time
 from statistics import median
 
 from kstore.cluster.image import ClusterImage, TopicImage
-from kstore.cluster.zk.store import new_partition
+from kstore.cluster.zk.cluster_znodes import new_partition
 from kstore.protocol.messages.metadata_records import PartitionRecord, TopicRecord
 from kstore.server.backends.zookeeper.controller.topic_change_set import TopicChangeSet
 

@@ -1,4 +1,4 @@
-"""The store of quotas, as request handlers see it: the metadata log, or ZooKeeper in a cluster."""
+"""The registry of quotas, as request handlers see it: the metadata log, or ZooKeeper in a cluster."""
 
 from collections.abc import Awaitable, Mapping
 from typing import Protocol
@@ -8,11 +8,11 @@ from kstore.cluster.quotas.keys import QuotaChanges
 from kstore.errors import KafkaError
 
 
-class QuotaStore(Protocol):
+class QuotaRegistry(Protocol):
     """All methods raise KafkaError."""
 
     def check(self, entity: Entity) -> None:
-        """Refuses an entity that this store cannot have."""
+        """Refuses an entity that this registry cannot have."""
 
     def refresh(self) -> Awaitable[None] | None:
         """Puts the changes of other brokers in force. None if there is nothing to wait for."""

@@ -14,7 +14,7 @@ from kstore.model import random_uuid
 from kstore.protocol.messages.metadata_records import RemoveAccessControlEntryRecord
 from kstore.protocol.schema import Message
 from kstore.security.scram_credential import ScramCredential
-from kstore.server.access.stores import Failures
+from kstore.server.access.registries import Failures
 from kstore.server.metadata.catalog import Catalog
 from kstore.server.time_slices import TimeSlices
 

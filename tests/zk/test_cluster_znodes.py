@@ -1,4 +1,4 @@
-"""ClusterStore with a real ZooKeeper: lost responses and concurrent writes."""
+"""ClusterZnodes with a real ZooKeeper: lost responses and concurrent writes."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -13,11 +13,11 @@ from kstore._native.system_clock import SystemClock
 from kstore.cluster.image import TOPIC_RESOURCE, BrokerEndpoint, ClusterImage, TopicImage
 from kstore.cluster.zk import znodes
 from kstore.cluster.zk.admin_znodes import AdminZnodes
-from kstore.cluster.zk.configs import ConfigStore, changed_resource
+from kstore.cluster.zk.cluster_znodes import ClusterZnodes, new_partition
+from kstore.cluster.zk.configs import ConfigZnodes, changed_resource
 from kstore.cluster.zk.fencing import ControllerMovedError
 from kstore.cluster.zk.notifications import Notifications
 from kstore.cluster.zk.session import ZkSession
-from kstore.cluster.zk.store import ClusterStore, new_partition
 from kstore.cluster.zk.znodes import CONFIG_CHANGES, ControllerEpoch
 from kstore.errors import SessionLostError, UnknownTopicOrPartitionError
 from kstore.model import TopicPartition
@@ -32,12 +32,12 @@ Value = TypeVar("Value")
 ID = bytes(15) + b"\x07"
 
 
-def run_with_store(zookeeper: ZooKeeper, story: Callable[[ClusterStore], Awaitable[Value]]) -> Value:
+def run_with_store(zookeeper: ZooKeeper, story: Callable[[ClusterZnodes], Awaitable[Value]]) -> Value:
     """Runs `story` with a store that has its own session."""
 
     async def run() -> Value:
-        async with session(zookeeper) as store:
-            return await story(store)
+        async with session(zookeeper) as cluster_znodes:
+            return await story(cluster_znodes)
 
     return asyncio.run(asyncio.wait_for(run(), 60))
 
@@ -52,11 +52,11 @@ class session:
             changed=lambda _state: None,
         )
 
-    async def __aenter__(self) -> ClusterStore:
+    async def __aenter__(self) -> ClusterZnodes:
         await self._session.start()
-        store = ClusterStore(self._session)
-        await store.prepare()
-        return store
+        cluster_znodes = ClusterZnodes(self._session)
+        await cluster_znodes.prepare()
+        return cluster_znodes
 
     async def __aexit__(self, *_: object) -> None:
         await self._session.close()
@@ -67,14 +67,14 @@ def topic(name: str) -> TopicImage:
 
 
 def test_step_down_works_only_for_the_controllers_session(empty_zookeeper: ZooKeeper) -> None:
-    async def story(store: ClusterStore) -> None:
+    async def story(cluster_znodes: ClusterZnodes) -> None:
         # The result is dropped, like a lost response.
-        assert await store.elect(1, 0) is not None
+        assert await cluster_znodes.elect(1, 0) is not None
         async with session(empty_zookeeper) as other:
             assert await other.elect(1, 0) is None
             assert not await other.step_down()
             assert await other.controller_id() == 1
-            assert await store.step_down()
+            assert await cluster_znodes.step_down()
             assert await other.controller_id() is None
             assert await other.elect(2, 0) == ControllerEpoch(2, 2)
 
@@ -82,89 +82,97 @@ def test_step_down_works_only_for_the_controllers_session(empty_zookeeper: ZooKe
 
 
 def test_topic_and_config_are_created_together(empty_zookeeper: ZooKeeper) -> None:
-    async def story(store: ClusterStore) -> None:
-        controller_epoch = await store.elect(1, 0)
+    async def story(cluster_znodes: ClusterZnodes) -> None:
+        controller_epoch = await cluster_znodes.elect(1, 0)
         assert controller_epoch is not None
-        configs = ConfigStore(store.session)
+        configs = ConfigZnodes(cluster_znodes.session)
         resource = (TOPIC_RESOURCE, "orders")
-        assert await store.create_topic(topic("orders"), {"retention.ms": "1"}, controller_epoch)
-        assert not await store.create_topic(topic("orders"), {"retention.ms": "2"}, controller_epoch)
+        assert await cluster_znodes.create_topic(topic("orders"), {"retention.ms": "1"}, controller_epoch)
+        assert not await cluster_znodes.create_topic(topic("orders"), {"retention.ms": "2"}, controller_epoch)
         assert (await configs.read([resource]))[resource].configs == {"retention.ms": "1"}
         # The new topic does not inherit a configuration that an old deletion left behind.
-        await store.session.create(znodes.topic_config("payments"), znodes.config_json({"retention.ms": "3"}))
-        assert await store.create_topic(topic("payments"), {}, controller_epoch)
+        await cluster_znodes.session.create(znodes.topic_config("payments"), znodes.config_json({"retention.ms": "3"}))
+        assert await cluster_znodes.create_topic(topic("payments"), {}, controller_epoch)
         payments = (TOPIC_RESOURCE, "payments")
         assert (await configs.read([payments]))[payments].configs == {}
         # The name stays in use during the deletion, even if the topic's znode is already deleted.
-        await store.request_deletion("invoices")
-        assert not await store.create_topic(topic("invoices"), {}, controller_epoch)
+        await cluster_znodes.request_deletion("invoices")
+        assert not await cluster_znodes.create_topic(topic("invoices"), {}, controller_epoch)
         late = ControllerEpoch(controller_epoch.epoch, controller_epoch.version - 1)
         with pytest.raises(ControllerMovedError):
-            await store.create_topic(topic("letters"), {}, late)
-        assert not await store.session.exists(znodes.topic_config("letters"))
+            await cluster_znodes.create_topic(topic("letters"), {}, late)
+        assert not await cluster_znodes.session.exists(znodes.topic_config("letters"))
 
     run_with_store(empty_zookeeper, story)
 
 
 def test_delete_topic_removes_all_znodes(empty_zookeeper: ZooKeeper) -> None:
-    async def story(store: ClusterStore) -> None:
-        controller_epoch = await store.elect(1, 0)
+    async def story(cluster_znodes: ClusterZnodes) -> None:
+        controller_epoch = await cluster_znodes.elect(1, 0)
         assert controller_epoch is not None
         big = topic("orders")._replace(partitions={index: new_partition((1,)) for index in range(150)})
-        assert await store.create_topic(big, {"retention.ms": "1"}, controller_epoch)
+        assert await cluster_znodes.create_topic(big, {"retention.ms": "1"}, controller_epoch)
         states = {
             TopicPartition("orders", index): found._replace(leader=1, isr=(1,), leader_epoch=0)
             for index, found in big.partitions.items()
         }
-        assert set((await store.write_states(states, controller_epoch)).values()) == {0}
-        await store.request_deletion("orders")
-        await store.delete_topics(["orders"], controller_epoch)
-        assert await store.topic_names() == []
-        assert await store.topics_to_delete() == []
-        assert not await store.session.exists(znodes.topic_config("orders"))
+        assert set((await cluster_znodes.write_states(states, controller_epoch)).values()) == {0}
+        await cluster_znodes.request_deletion("orders")
+        await cluster_znodes.delete_topics(["orders"], controller_epoch)
+        assert await cluster_znodes.topic_names() == []
+        assert await cluster_znodes.topics_to_delete() == []
+        assert not await cluster_znodes.session.exists(znodes.topic_config("orders"))
 
     run_with_store(empty_zookeeper, story)
 
 
 def test_topics_are_deleted_together(empty_zookeeper: ZooKeeper) -> None:
-    async def story(store: ClusterStore) -> None:
-        controller_epoch = await store.elect(1, 0)
+    async def story(cluster_znodes: ClusterZnodes) -> None:
+        controller_epoch = await cluster_znodes.elect(1, 0)
         assert controller_epoch is not None
         names = [f"topic-{number}" for number in range(10)]
         for name in ["kept", *names]:
-            assert await store.create_topic(topic(name), {}, controller_epoch)
-        await store.write_states({TopicPartition(name, 0): new_partition((1,)) for name in names}, controller_epoch)
-        with patch.object(store.session, "multi", wraps=store.session.multi) as multi:
-            await store.delete_topics([*names, "unknown"], controller_epoch)
+            assert await cluster_znodes.create_topic(topic(name), {}, controller_epoch)
+        await cluster_znodes.write_states(
+            {TopicPartition(name, 0): new_partition((1,)) for name in names}, controller_epoch
+        )
+        with patch.object(cluster_znodes.session, "multi", wraps=cluster_znodes.session.multi) as multi:
+            await cluster_znodes.delete_topics([*names, "unknown"], controller_epoch)
         assert multi.call_count == 2
-        assert await store.topic_names() == await store.session.children(znodes.CONFIG_TOPICS) == ["kept"]
+        assert (
+            await cluster_znodes.topic_names()
+            == await cluster_znodes.session.children(znodes.CONFIG_TOPICS)
+            == ["kept"]
+        )
 
     run_with_store(empty_zookeeper, story)
 
 
 def test_only_states_with_matching_versions_are_written(empty_zookeeper: ZooKeeper) -> None:
-    async def story(store: ClusterStore) -> None:
-        controller_epoch = await store.elect(1, 0)
+    async def story(cluster_znodes: ClusterZnodes) -> None:
+        controller_epoch = await cluster_znodes.elect(1, 0)
         assert controller_epoch is not None
         big = topic("orders")._replace(partitions={index: new_partition((1,)) for index in range(120)})
-        assert await store.create_topic(big, {}, controller_epoch)
+        assert await cluster_znodes.create_topic(big, {}, controller_epoch)
         first = {
             TopicPartition("orders", index): found._replace(leader=1, isr=(1,), leader_epoch=0)
             for index, found in big.partitions.items()
         }
-        assert set((await store.write_states(first, controller_epoch)).values()) == {0}
+        assert set((await cluster_znodes.write_states(first, controller_epoch)).values()) == {0}
         # These znodes exist, so writing them as new ones fails.
-        assert set((await store.write_states(first, controller_epoch)).values()) == {None}
+        assert set((await cluster_znodes.write_states(first, controller_epoch)).values()) == {None}
         second = {key: state._replace(partition_epoch=0, leader_epoch=1) for key, state in first.items()}
         odd = TopicPartition("orders", 70)
         second[odd] = second[odd]._replace(partition_epoch=3)
-        versions = await store.write_states(second, controller_epoch)
+        versions = await cluster_znodes.write_states(second, controller_epoch)
         assert {key for key, version in versions.items() if version is None} == {odd}
         assert set(versions.values()) == {None, 1}
-        found = (await store.topics(["orders"]))["orders"].partitions
+        found = (await cluster_znodes.topics(["orders"]))["orders"].partitions
         assert {index for index, state in found.items() if state.leader_epoch == 0} == {70}
         with pytest.raises(ControllerMovedError):
-            await store.write_states(second, ControllerEpoch(controller_epoch.epoch, controller_epoch.version - 1))
+            await cluster_znodes.write_states(
+                second, ControllerEpoch(controller_epoch.epoch, controller_epoch.version - 1)
+            )
 
     run_with_store(empty_zookeeper, story)
 
@@ -173,37 +181,37 @@ def test_only_states_with_matching_versions_are_written(empty_zookeeper: ZooKeep
 def test_state_write_does_not_recreate_a_deleted_topic(empty_zookeeper: ZooKeeper, partitions: int) -> None:
     """This used to leave a topic znode without an assignment, which no controller could parse."""
 
-    async def story(store: ClusterStore) -> None:
-        controller_epoch = await store.elect(1, 0)
+    async def story(cluster_znodes: ClusterZnodes) -> None:
+        controller_epoch = await cluster_znodes.elect(1, 0)
         assert controller_epoch is not None
         first = new_partition((1,))._replace(leader=1, isr=(1,), leader_epoch=0)
         states = {TopicPartition("orders", index): first for index in range(partitions)}
-        assert set((await store.write_states(states, controller_epoch)).values()) == {None}
+        assert set((await cluster_znodes.write_states(states, controller_epoch)).values()) == {None}
         # A replaced controller does not create parent znodes either.
-        assert await store.create_topic(topic("letters"), {}, controller_epoch)
+        assert await cluster_znodes.create_topic(topic("letters"), {}, controller_epoch)
         late = ControllerEpoch(controller_epoch.epoch, controller_epoch.version - 1)
         with pytest.raises(ControllerMovedError):
-            await store.write_states({TopicPartition("letters", 0): first}, late)
-        assert not await store.session.exists(znodes.partitions("letters"))
-        assert await store.topic_names() == ["letters"]
+            await cluster_znodes.write_states({TopicPartition("letters", 0): first}, late)
+        assert not await cluster_znodes.session.exists(znodes.partitions("letters"))
+        assert await cluster_znodes.topic_names() == ["letters"]
 
     run_with_store(empty_zookeeper, story)
 
 
 def test_damaged_znodes_are_skipped(empty_zookeeper: ZooKeeper, caplog: pytest.LogCaptureFixture) -> None:
-    async def story(store: ClusterStore) -> None:
-        controller_epoch = await store.elect(1, 0)
+    async def story(cluster_znodes: ClusterZnodes) -> None:
+        controller_epoch = await cluster_znodes.elect(1, 0)
         assert controller_epoch is not None
         endpoints = [BrokerEndpoint("PLAINTEXT", "h", 9092)]
-        await store.register(1, endpoints, rack=None, now_ms=0)
+        await cluster_znodes.register(1, endpoints, rack=None, now_ms=0)
         for name in ("2", "odd"):
-            await store.session.create(f"{znodes.BROKER_IDS}/{name}", b"{")
-        assert list(await store.brokers()) == [1]
+            await cluster_znodes.session.create(f"{znodes.BROKER_IDS}/{name}", b"{")
+        assert list(await cluster_znodes.brokers()) == [1]
         for name in ("orders", "letters"):
-            assert await store.create_topic(topic(name), {}, controller_epoch)
-        await store.session.create(znodes.topic("damaged"), b"{")
-        await store.session.create(znodes.state("letters", 0), b'{"leader":"x"}')
-        assert list(await store.topics(["damaged", "letters", "orders"])) == ["orders"]
+            assert await cluster_znodes.create_topic(topic(name), {}, controller_epoch)
+        await cluster_znodes.session.create(znodes.topic("damaged"), b"{")
+        await cluster_znodes.session.create(znodes.state("letters", 0), b'{"leader":"x"}')
+        assert list(await cluster_znodes.topics(["damaged", "letters", "orders"])) == ["orders"]
 
     run_with_store(empty_zookeeper, story)
     assert "broker 2: ignored, its registration is damaged: znode /brokers/ids/2" in caplog.text
@@ -214,14 +222,14 @@ def test_damaged_znodes_are_skipped(empty_zookeeper: ZooKeeper, caplog: pytest.L
 
 
 def test_config_write_needs_the_version_that_was_read(empty_zookeeper: ZooKeeper) -> None:
-    async def story(store: ClusterStore) -> None:
-        controller_epoch = await store.elect(1, 0)
+    async def story(cluster_znodes: ClusterZnodes) -> None:
+        controller_epoch = await cluster_znodes.elect(1, 0)
         assert controller_epoch is not None
-        await store.create_topic(topic("orders"), {}, controller_epoch)
-        configs = ConfigStore(store.session)
+        await cluster_znodes.create_topic(topic("orders"), {}, controller_epoch)
+        configs = ConfigZnodes(cluster_znodes.session)
         resource = (TOPIC_RESOURCE, "orders")
         read = (await configs.read([resource]))[resource]
-        notifications = Notifications(store.session, CONFIG_CHANGES, lambda: None)
+        notifications = Notifications(cluster_znodes.session, CONFIG_CHANGES, lambda: None)
         notifications.mark_read(await notifications.read(), 0)
         assert await configs.write(resource, {"retention.ms": "1"}, read.version)
         assert not await configs.write(resource, {"segment.ms": "1"}, read.version)
@@ -235,9 +243,9 @@ def test_config_write_needs_the_version_that_was_read(empty_zookeeper: ZooKeeper
 
 
 def test_election_is_repeated_after_a_lost_response(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
-    async def story(store: ClusterStore) -> None:
+    async def story(cluster_znodes: ClusterZnodes) -> None:
         lost: list[Any] = []
-        elect = store.elect
+        elect = cluster_znodes.elect
 
         async def elect_and_lose_response(broker_id: int, now_ms: int) -> ControllerEpoch | None:
             controller_epoch = await elect(broker_id, now_ms)
@@ -246,7 +254,7 @@ def test_election_is_repeated_after_a_lost_response(empty_zookeeper: ZooKeeper, 
                 raise SessionLostError("the connection is gone")
             return controller_epoch
 
-        store.elect = elect_and_lose_response  # type: ignore[method-assign]
+        cluster_znodes.elect = elect_and_lose_response  # type: ignore[method-assign]
         properties = {"broker.id": "1", "zookeeper.connect": "unused", "log.dirs": str(tmp_path)}
         tasks: set[asyncio.Task[None]] = set()
 
@@ -263,10 +271,10 @@ def test_election_is_repeated_after_a_lost_response(empty_zookeeper: ZooKeeper, 
             hung_disks=SimpleNamespace(is_leaving=False),
         )
         member = SimpleNamespace(
-            session=store.session,
-            store=store,
-            admin_znodes=AdminZnodes(store.session),
-            configs=ConfigStore(store.session),
+            session=cluster_znodes.session,
+            cluster_znodes=cluster_znodes,
+            admin_znodes=AdminZnodes(cluster_znodes.session),
+            configs=ConfigZnodes(cluster_znodes.session),
             image=ClusterImage(),
             is_stopping=False,
             on_controller_changed=lambda controller_id: None,
@@ -275,7 +283,7 @@ def test_election_is_repeated_after_a_lost_response(empty_zookeeper: ZooKeeper, 
         await controller.check()
         assert not controller.is_active
         # /controller names this broker, and the session does not expire.
-        assert await store.controller_id() == 1
+        assert await cluster_znodes.controller_id() == 1
         while not controller.is_active:
             await asyncio.sleep(0.02)
         assert controller.term.controller_epoch.epoch == lost[0].epoch + 1

@@ -10,8 +10,8 @@ from urllib.parse import quote, unquote
 
 from kstore.cluster.access.users import MECHANISM_IDS, CredentialChanges, Credentials, check_changes
 from kstore.cluster.zk import znodes
+from kstore.cluster.zk.registries.notified_update import update_and_notify
 from kstore.cluster.zk.session import Create, ZkSession
-from kstore.cluster.zk.stores.notified_update import update_and_notify
 from kstore.errors import CorruptMetadataError, UnacceptableCredentialError
 from kstore.security.scram_credential import ScramCredential
 

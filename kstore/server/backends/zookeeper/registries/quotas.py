@@ -10,12 +10,12 @@ from kstore.cluster.quotas.entity import Entity
 from kstore.cluster.quotas.keys import QuotaChanges, QuotaValues
 from kstore.cluster.zk import znodes
 from kstore.cluster.zk.client_calls import zookeeper_call
+from kstore.cluster.zk.registries import quota_znodes
 from kstore.cluster.zk.session import ZkSession
-from kstore.cluster.zk.stores import quota_znodes
 from kstore.errors import CorruptMetadataError, KafkaError, RequestTimedOutError
 from kstore.errors.frames import drop_frames
-from kstore.server.backends.zookeeper.stores.change_listener import StartTask
-from kstore.server.backends.zookeeper.stores.znode_mirror import ZnodeMirror
+from kstore.server.backends.zookeeper.registries.change_listener import StartTask
+from kstore.server.backends.zookeeper.registries.znode_mirror import ZnodeMirror
 from kstore.server.quotas.client_quotas import ClientQuotas
 
 

@@ -7,7 +7,7 @@ from typing import Generic, TypeVar
 from kstore.cluster.zk.client_calls import zookeeper_call
 from kstore.cluster.zk.pipeline import pipelined
 from kstore.errors import CorruptMetadataError
-from kstore.server.backends.zookeeper.stores.change_listener import ChangeListener, Key
+from kstore.server.backends.zookeeper.registries.change_listener import ChangeListener, Key
 
 Value = TypeVar("Value")
 

@@ -10,14 +10,14 @@ from kstore.cluster.access.users import CredentialChanges, Credentials
 from kstore.cluster.zk import znodes
 from kstore.cluster.zk.client_calls import zookeeper_call
 from kstore.cluster.zk.pipeline import chunks_of, pipelined
+from kstore.cluster.zk.registries import acl_znodes, user_znodes
 from kstore.cluster.zk.session import ZkSession
-from kstore.cluster.zk.stores import acl_znodes, user_znodes
 from kstore.errors import CorruptMetadataError, KafkaError, RequestTimedOutError
 from kstore.errors.frames import drop_frames
 from kstore.security.scram_credential import ScramCredential
-from kstore.server.access.stores import Failures
-from kstore.server.backends.zookeeper.stores.change_listener import StartTask
-from kstore.server.backends.zookeeper.stores.znode_mirror import ZnodeMirror
+from kstore.server.access.registries import Failures
+from kstore.server.backends.zookeeper.registries.change_listener import StartTask
+from kstore.server.backends.zookeeper.registries.znode_mirror import ZnodeMirror
 
 # A refresh has a time limit, so it must not have to read all changes of a large request.
 PATTERNS_PER_REFRESH = 1000

@@ -31,7 +31,7 @@ TOPICS_DELETED_AT_ONCE = 50
 TRANSACTIONS_AT_ONCE = 20
 
 
-class ClusterStore:
+class ClusterZnodes:
     def __init__(self, session: ZkSession) -> None:
         self.session = session
 

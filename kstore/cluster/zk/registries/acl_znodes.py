@@ -13,8 +13,8 @@ import re
 from collections.abc import Callable, Iterable
 
 from kstore.cluster.access.acl import Acl, Operation, Pattern, PatternType, Permission, ResourceType
+from kstore.cluster.zk.registries.notified_update import update_and_notify
 from kstore.cluster.zk.session import Create, ZkSession
-from kstore.cluster.zk.stores.notified_update import update_and_notify
 from kstore.cluster.zk.znodes import checked_text
 from kstore.errors import CorruptMetadataError, InvalidRequestError
 

@@ -15,9 +15,9 @@ from kstore.cluster.quotas.entity import ABSENT, DEFAULT, Entity
 from kstore.cluster.quotas.keys import LARGEST, QuotaChanges, keys_of, with_changes
 from kstore.cluster.zk import znodes
 from kstore.cluster.zk.pipeline import pipelined
+from kstore.cluster.zk.registries.notified_update import update_and_notify
+from kstore.cluster.zk.registries.user_znodes import INVALID_NAMES, encode_name, parse_secret_config
 from kstore.cluster.zk.session import Create, Delete, OperationFailed, ZkSession
-from kstore.cluster.zk.stores.notified_update import update_and_notify
-from kstore.cluster.zk.stores.user_znodes import INVALID_NAMES, encode_name, parse_secret_config
 from kstore.errors import CorruptMetadataError, InvalidRequestError
 
 DEFAULT_NAME = "<default>"

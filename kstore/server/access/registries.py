@@ -1,4 +1,4 @@
-"""The stores of ACLs and users, as request handlers see them: the metadata log, or ZooKeeper in a cluster.
+"""The registries of ACLs and users, as request handlers see them: the metadata log, or ZooKeeper in a cluster.
 
 A change is durable, and in force on this broker, when its method returns. All coroutines raise KafkaError.
 """
@@ -16,7 +16,7 @@ from kstore.security.scram_credential import ScramCredential
 Failures = Mapping[Pattern, KafkaError]
 
 
-class AclStore(Protocol):
+class AclRegistry(Protocol):
     rules: AccessRules
 
     async def refresh(self) -> None:
@@ -27,7 +27,7 @@ class AclStore(Protocol):
     async def remove(self, acls: Collection[Acl]) -> Failures: ...
 
 
-class UserStore(Protocol):
+class UserRegistry(Protocol):
     def credential(self, user: str, mechanism: str) -> ScramCredential | None:
         """The stored credential of a user for a login, or None. Never waits."""
 

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.serialization import (
 
 from kstore.errors import ConfigError
 from kstore.security.authority import Identity, create_authority
-from kstore.security.stores import CHAIN, KEY, KEY_PASSWORD, KEYSTORE, KEYSTORE_PASSWORD, TRUSTED, TRUSTSTORE
+from kstore.security.key_stores import CHAIN, KEY, KEY_PASSWORD, KEYSTORE, KEYSTORE_PASSWORD, TRUSTED, TRUSTSTORE
 from kstore.security.tls import TlsConfig, check_handshake
 from tests.judge.secured_listeners import PASSWORD, Pki
 

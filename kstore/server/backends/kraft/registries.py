@@ -12,7 +12,7 @@ from kstore.cluster.quotas.keys import QuotaChanges
 from kstore.cluster.quotas.records import stored_quotas
 from kstore.errors import KafkaError, NotControllerError
 from kstore.security.scram_credential import ScramCredential
-from kstore.server.access.stores import Failures
+from kstore.server.access.registries import Failures
 from kstore.server.quotas.client_quotas import ClientQuotas
 
 ONLY_CONTROLLERS = "only the KRaft controllers change the metadata"
