@@ -38,6 +38,7 @@ from kstore.late_imports import load
 from kstore.log.dirs.background_work import Work
 from kstore.log.dirs.contents import has_partition, partitions_in
 from kstore.log.dirs.manager import LogManager
+from kstore.log.storage.log_dir import LIBRARY_POLICY
 from kstore.model import TopicPartition
 from kstore.protocol.schema import Message
 from kstore.replica.manager import ReplicaManager
@@ -82,7 +83,7 @@ class StoreHost(LocalHost):
         logs.reconfigure(log_config(self.config, {}), producer_id_expiration_ms=self.config.producer_id_expiration_ms)
         elsewhere = leave_other_directories(logs, image)
         for log_dir in logs.dirs:
-            log_dir.is_of_library = True
+            log_dir.policy = LIBRARY_POLICY
         with refusing_losses(logs):
             logs.load(now_ms, lambda topic: log_config(self.config, image.topic_config(topic)), stray_check(image))
         lost = LostPartitions(logs, image)

@@ -15,6 +15,7 @@ from kstore._native.batches.batch import RecordBatch
 from kstore._native.storage.zeros_ahead import set_min_small_flushes
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
+from kstore.log.storage.log_dir import BROKER_POLICY, LIBRARY_POLICY
 from kstore.model import TopicPartition
 from tests.log.build import NOW, batch
 
@@ -32,7 +33,7 @@ def main(directory: str, seed: int) -> None:
     chance = random.Random(seed)
     manager = LogManager([directory], CONFIG, flush_checkpoint_ms=50, high_watermark_checkpoint_ms=20)
     manager.load_all(NOW, config_for)
-    manager.dirs[0].is_of_library = seed % 2 == OVER_ZEROS
+    manager.dirs[0].policy = LIBRARY_POLICY if seed % 2 == OVER_ZEROS else BROKER_POLICY
     set_min_small_flushes(0)
     logs = [
         manager.get_or_create(TopicPartition("victim", number), config=CONFIG, topic_id=bytes(16), now_ms=NOW)

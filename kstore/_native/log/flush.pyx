@@ -149,4 +149,4 @@ def begin_flush(LogCore log not None, Scope scope=Scope.EVERYTHING):
 
 cdef bint may_add_zeros(LogCore log) except -1:
     """A broker's files end with zeros only where Kafka's would (rule zeros-ahead)."""
-    return not log.log_dir.space.is_full and (log.log_dir.is_of_library or log.log_config.preallocate)
+    return not log.log_dir.space.is_full and (log.log_dir.policy.adds_zeros_ahead or log.log_config.preallocate)

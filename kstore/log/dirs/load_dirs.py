@@ -77,7 +77,7 @@ class PartitionDir(NamedTuple):
         A store lacks the broker's setting for that, and its own says nothing about the program that wrote the files.
         """
         flush_messages, log_dir = self.config.flush_messages, self.log_dir
-        is_flushed = log_dir.was_durable if log_dir.is_of_library else flush_messages == 1
+        is_flushed = flush_messages == 1 if log_dir.policy.trusts_flush_setting else log_dir.was_durable
         is_flushed = is_flushed and flush_messages in (1, LONG_MAX)
         return self.high_watermark if is_flushed else 0
 

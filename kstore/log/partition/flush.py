@@ -37,7 +37,9 @@ def add_segments(log: LogState, job: FlushJob, *, closing: bool, is_awaited: boo
 
 def _would_read_indexes(log: LogState) -> bool:
     """True if a broker would wait for the disk to write the active indexes. `FlushWork` then writes them afterwards."""
-    return not log.log_dir.is_of_library and log._active.has_unwritten_entries and log.find_cold_ends() is not None
+    if log.log_dir.policy.may_wait_for_disk:
+        return False
+    return log._active.has_unwritten_entries and log.find_cold_ends() is not None
 
 
 def snapshot_at_end(log: LogState) -> int:

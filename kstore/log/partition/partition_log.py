@@ -513,7 +513,7 @@ class PartitionLog(LogState):
 
     def _find_readers(self) -> set[str]:
         """A broker looks for none, so its event loop never waits for them."""
-        if self.log_dir.is_of_library:
+        if self.log_dir.policy.looks_for_readers:
             with suppress(OSError):
                 return find_readers(self.directory.path, has_own_root=self.log_dir.has_single_log)
         return set()

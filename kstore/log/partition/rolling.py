@@ -32,7 +32,7 @@ def roll_for(log: LogState, size: int, first_offset: int, now_ms: int) -> Segmen
 
 def _may_read(log: LogState) -> bool:
     """The library has no event loop, and a full disk needs its space at once."""
-    return log.log_dir.is_of_library or log.log_dir.space.is_full
+    return log.log_dir.policy.may_wait_for_disk or log.log_dir.space.is_full
 
 
 def check_roll_is_cached(log: LogState) -> None:

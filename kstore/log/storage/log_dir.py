@@ -104,6 +104,27 @@ class DirectoryJournal(Protocol):
     def drop_files(self) -> None: ...
 
 
+class DirPolicy(NamedTuple):
+    """The decisions in which the logs of a broker and those of the library differ."""
+
+    # All logs may get zeros after their last record, not only those with `preallocate` (rule zeros-ahead).
+    adds_zeros_ahead: bool
+    # A flush or a roll may read index pages from the disk, because no event loop waits for it.
+    may_wait_for_disk: bool
+    # A log looks for the files of its queues and cursors.
+    looks_for_readers: bool
+    # The logs' `flush.messages` is the one with which their files were written.
+    trusts_flush_setting: bool
+
+
+BROKER_POLICY = DirPolicy(
+    adds_zeros_ahead=False, may_wait_for_disk=False, looks_for_readers=False, trusts_flush_setting=True
+)
+LIBRARY_POLICY = DirPolicy(
+    adds_zeros_ahead=True, may_wait_for_disk=True, looks_for_readers=True, trusts_flush_setting=False
+)
+
+
 class LogDir(LogDirCore):
     """One log directory. Partitions leave work for the background tasks here: `request_sync` is for a topic id or
     leader epochs, `unflushed_partitions` have a sealed segment or hidden records to flush, and
@@ -128,7 +149,6 @@ class LogDir(LogDirCore):
         "has_single_log",
         "has_stored_starts",
         "is_in_cluster",
-        "is_of_library",
         "journaled_logs",
         "journaled_offsets",
         "keeps_segments",
@@ -138,6 +158,7 @@ class LogDir(LogDirCore):
         "partition_dirs_created",
         "partition_dirs_synced",
         "path",
+        "policy",
         "refuses_losses",
         "replayed_segments",
         "to_check",
@@ -160,9 +181,8 @@ class LogDir(LogDirCore):
         self.is_in_cluster = False
         # True in a broker that can read the archives of its tiered logs.
         self.has_remote_storage = False
-        # True if a log or a store of the library owns it. All its logs may then get zeros (rule zeros-ahead).
-        self.is_of_library = False
-        # True if that owner is not a store. The files of queues and cursors may then lie in this directory too.
+        self.policy = BROKER_POLICY
+        # True if it holds one log of the library. The files of queues and cursors may then lie in this directory too.
         self.has_single_log = False
         # The segments that a broker has to check, by partition and base offset.
         self.to_check: dict[tuple[TopicPartition, int], None] = {}
