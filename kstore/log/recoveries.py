@@ -31,7 +31,7 @@ from kstore.log.storage.files import Directory
 logger = logging.getLogger(__name__)
 
 LINE = re.compile(rb"^(\d{1,18}) (begin|crash|loss|truncation) (\d+) (\d+);$", re.MULTILINE)
-# The older half goes then. A queue that has not been opened for so many crashes keeps its error.
+# At this length, the older half of the lines is dropped. A queue that needs a dropped line asks for a reset.
 MAX_LINES = 1000
 # So many lines stay on a full disk. They fit into the first block of the file.
 LINES_WITHOUT_SPACE = 16

@@ -13,7 +13,7 @@ from pathlib import Path
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import warn
 from kstore.errors import ConfigError
-from kstore.security import jks, stores
+from kstore.security import jks, key_stores
 from kstore.security.client_security import PROTOCOLS, ClientSecurity
 from kstore.security.jaas import Login
 from kstore.security.sasl import check_mechanism
@@ -76,9 +76,9 @@ class LibrdkafkaFile:
 def with_jks_as_pem(config: dict[str, str], source: str) -> dict[str, str]:
     """librdkafka reads a key store only in PKCS12. Raises CommandError that begins with `source`."""
     try:
-        with open(config[stores.KEYSTORE], "rb") as file:
+        with open(config[key_stores.KEYSTORE], "rb") as file:
             is_jks = file.read(len(jks.MAGIC)) == jks.MAGIC
-        own = stores.read_key_store(config) if is_jks else None
+        own = key_stores.read_key_store(config) if is_jks else None
     except OSError:
         return config  # librdkafka reports it
     except ConfigError as error:
@@ -107,9 +107,11 @@ def security_of_librdkafka(config: Mapping[str, str], source: str) -> ClientSecu
 def _tls_context(config: Mapping[str, str]) -> ssl.SSLContext:
     """Translates to the keys of Java. Raises ConfigError."""
     settings = {
-        **{key: config.get(key) for key in (stores.KEYSTORE, stores.KEYSTORE_PASSWORD, stores.KEY_PASSWORD)},
-        stores.KEY: _pem(config, "ssl.key"),
-        stores.CHAIN: _pem(config, "ssl.certificate"),
+        **{
+            key: config.get(key) for key in (key_stores.KEYSTORE, key_stores.KEYSTORE_PASSWORD, key_stores.KEY_PASSWORD)
+        },
+        key_stores.KEY: _pem(config, "ssl.key"),
+        key_stores.CHAIN: _pem(config, "ssl.certificate"),
         # With `probe`, librdkafka searches for the authorities of the system.
         "ssl.truststore.certificates": None if config.get("ssl.ca.location") == "probe" else _pem(config, "ssl.ca"),
     }

@@ -1,7 +1,7 @@
 """Output of commands: tables for people, and one JSON document per line for programs.
 
 Rows are dictionaries. JSON has all fields of a row, a table has its columns. Libraries such as Rich are not used,
-because importing them would take two to five times as long as a whole command.
+because importing them would add about 20 ms and 4 MB to every command.
 """
 
 import json

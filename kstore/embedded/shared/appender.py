@@ -145,7 +145,8 @@ class Appender(Guard, AppenderCore):
         return error
 
     def _sync_error(self, doing: str, error: OSError) -> KafkaStorageError:
-        self.page.raise_to(HAS_FAILED, error.errno not in OUT_OF_DESCRIPTORS)  # at once, because others go on
+        # Tell the other processes first, because they keep appending until they see the flag.
+        self.page.raise_to(HAS_FAILED, error.errno not in OUT_OF_DESCRIPTORS)
         return self._log_dir.sync_error(doing, error)
 
     def _on_long_wait(self) -> None:

@@ -311,7 +311,7 @@ class SharedHost(Appender):
         logs = self._maintained_logs = MaintainedLogs(self.root, config, is_last=is_last)
         if not self.may_do(Subject.COMPACTION):
             logs.cleaner.stop()
-        with ExitStack() as undo, self._reporting("keeping", self._log_dir.io_error):
+        with ExitStack() as undo, self._reporting("maintaining", self._log_dir.io_error):
             undo.callback(lambda: page.raise_to(HAS_FAILED, not logs.live_dirs))
             try:
                 log = logs.load_up_to(self.topic_partition, end, start_offset, now_ms)

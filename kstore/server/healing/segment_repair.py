@@ -30,7 +30,7 @@ class Refusals:
     def __init__(self) -> None:
         # Broker id -> the reason why it may do so later.
         self.retriable: dict[int, str] = {}
-        # True if a peer has sound batches there, but other ones.
+        # True if a peer has intact batches in that range, but they differ from the damaged ones.
         self.has_other_batches = False
 
 

@@ -153,11 +153,11 @@ def _tls_if_enabled(settings: _Settings, warn: Callable[[str], None]) -> Tls | N
 
 
 def _check_authorities(path: str, warn: Callable[[str], None]) -> None:
-    from kstore.security import stores
+    from kstore.security import key_stores
 
     # OpenSSL has accepted the file, and it knows more kinds of PEM blocks.
     with suppress(ConfigError):
-        store = stores.read_trust_store({stores.TRUSTSTORE: path})
+        store = key_stores.read_trust_store({key_stores.TRUSTSTORE: path})
         for warning in store._replace(source=TRUSTSTORE).warnings if store else ():
             warn(warning)
 
