@@ -439,11 +439,10 @@ class Log(WritableLog):
     def truncate_to(self, offset: int) -> int:
         """Removes the records from `offset` on, and returns the new end offset.
 
-        The whole batch that contains `offset` is removed, so the new end may be lower than `offset`. In a store or a
-        `Broker`, groups that have passed the new end continue there.
+        In a store or a `Broker`, groups that have passed the new end continue there.
 
-        Raises OffsetOutOfRangeError if the log does not contain `offset`, and InvalidTxnStateError if a transaction
-        would keep records but lose its marker.
+        Raises OffsetOutOfRangeError if the log does not contain `offset`, or if that record is not the first of its
+        batch. Raises InvalidTxnStateError if a transaction would keep records but lose its marker.
         """
         offset, host = offset_of("offset", offset), self._host
         ends = host.truncations[self._topic_partition]

@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 # The library deletes no record by default. A store writes these values into each new topic, because the defaults of a
 # broker would apply otherwise.
 KEEP = {"cleanup.policy": "delete", "retention.bytes": "-1", "retention.ms": "-1"}
+# Without a limit, the deleted values of a compacted log that changes little would stay in its files for ever.
+MAX_COMPACTION_LAG_MS = 7 * 24 * 3600 * 1000
 # A retention limit gets a warning if a segment may be more than so many times as large, or as old.
 SEGMENT_FACTOR = 8
 
@@ -55,7 +57,8 @@ class LogOptions(TypedDict, total=False):
     index_interval_bytes: int
     """The number of bytes of records between two entries of the offset index."""
     max_compaction_lag_ms: int | timedelta
-    """A record of this age makes the log due for compaction, even if little has changed."""
+    """A record of this age makes the log due for compaction, even if little has changed. The default is
+    seven days."""
     max_message_bytes: int
     """The size of the largest batch that the log accepts, after compression."""
     message_timestamp_type: str
@@ -91,7 +94,14 @@ def topic_configs(options: Mapping[str, OptionValue], *, keep: bool = True, has_
             raise InvalidConfigError(f"{name}: a log has no option of this name{_suggestion(name)}")
         configs[key] = _text_of(name, value)
     validate(configs, has_store=has_store)
-    return configs
+    return configs | compaction_limit(configs) if keep else configs
+
+
+def compaction_limit(configs: Mapping[str, str]) -> dict[str, str]:
+    """The default `max.compaction.lag.ms` of a log with these settings, if it is compacted and has none."""
+    if "max.compaction.lag.ms" in configs or "compact" not in configs.get("cleanup.policy", ""):
+        return {}
+    return {"max.compaction.lag.ms": str(max(MAX_COMPACTION_LAG_MS, int(configs.get("min.compaction.lag.ms", 0))))}
 
 
 def _text_of(name: str, value: OptionValue) -> str:

@@ -67,8 +67,7 @@ def open_single(
     limit_read_files()
     root = os.path.realpath(directory)
     logs = take(undo, lambda: LogManager([root], config, has_cleaner=False), LogManager.close_handles)
-    logs.load_all(own_clock.now_ms())
-    partition = lead_single(logs, directory, own_clock.now_ms())
+    partition = load_single(logs, directory, own_clock.now_ms())
     name = f"the log in {directory}"
     host = take(undo, lambda: LocalHost(name, logs, own_clock, background=background), LocalHost.abandon)
     host.partitions[partition.topic_partition] = partition
@@ -103,12 +102,20 @@ def check_is_single(directory: str) -> None:
         raise ConfigError(f"{directory} holds {len(partitions)} logs: LogStore.open opens it")
 
 
-def lead_single(logs: LogManager, directory: str, now_ms: int) -> Partition:
-    """Opens or creates the single partition, and becomes its leader. Raises KafkaStorageError if it is damaged."""
+def load_single(logs: LogManager, directory: str, now_ms: int) -> Partition:
+    """Opens or creates the single partition, and becomes its leader.
+
+    Raises KafkaStorageError if it is damaged, or is known to lack flushed records.
+    """
+    with logs.refusing_losses():
+        logs.load_all(now_ms)
     for topic_partition, reason in logs.offline.items():
         raise KafkaStorageError(f"{directory}: {topic_partition} cannot be opened: {reason}")
     if logs.vanished and not logs.logs:
-        logger.error("%s: records are lost, because the directory %s was removed", directory, min(logs.vanished))
+        raise KafkaStorageError(
+            f"{directory}: records are lost, because the directory {min(logs.vanished)} was removed. Put it back, or"
+            f" delete {directory} to begin a new log"
+        )
     log = logs.get_or_create(next(iter(logs.logs), ONLY), now_ms=now_ms)
     # A new epoch after a crash lets other readers detect lost records (KIP-320).
     epoch = max(log.latest_epoch, 0) + log.recovered_from_crash

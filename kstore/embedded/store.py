@@ -20,7 +20,14 @@ from kstore.cluster.topic_changes import TopicSize, config_records, delete_topic
 from kstore.embedded.host import LocalHost
 from kstore.embedded.log import Log, OpenLogs
 from kstore.embedded.metadata_creation import create_metadata, partitions_without_metadata
-from kstore.embedded.options import OptionValue, codec, require_options, topic_configs, warn_of_large_segments
+from kstore.embedded.options import (
+    OptionValue,
+    codec,
+    compaction_limit,
+    require_options,
+    topic_configs,
+    warn_of_large_segments,
+)
 from kstore.embedded.partitioner import partition_of
 from kstore.embedded.paths.directories import refuse_archives
 from kstore.embedded.paths.home import MEMORY, check_path, expand_home, is_store_address
@@ -43,7 +50,7 @@ from kstore.model import TopicPartition
 from kstore.protocol.schema import Message
 from kstore.replica.manager import ReplicaManager
 from kstore.replica.partition import Partition
-from kstore.server.backends.standalone.lost_partitions import LostPartitions, refusing_losses
+from kstore.server.backends.standalone.lost_partitions import LostPartitions
 from kstore.server.backends.standalone.metadata_dir import open_metadata, stray_check
 from kstore.server.backends.standalone.one_directory import leave_other_directories
 from kstore.server.backends.standalone.topics import Topics
@@ -84,7 +91,7 @@ class StoreHost(LocalHost):
         elsewhere = leave_other_directories(logs, image)
         for log_dir in logs.dirs:
             log_dir.policy = LIBRARY_POLICY
-        with refusing_losses(logs):
+        with logs.refusing_losses():
             logs.load(now_ms, lambda topic: log_config(self.config, image.topic_config(topic)), stray_check(image))
         lost = LostPartitions(logs, image)
         lost.take_offline()
@@ -322,7 +329,7 @@ class LogStore(Closable):
 
         Raises UnknownTopicOrPartitionError if the topic does not exist, and InvalidConfigError for an invalid option.
         """
-        configs: dict[str, str | None] = {**topic_configs(cast("dict[str, OptionValue]", options), keep=False)}
+        configs = topic_configs(cast("dict[str, OptionValue]", options), keep=False)
 
         def decide(image: ClusterImage) -> Sequence[Message]:
             find_topic(image, topic)
@@ -332,7 +339,8 @@ class LogStore(Closable):
                     f"topic {topic} has no cleanup.policy of its own, so a store would not apply this limit: also pass"
                     ' cleanup_policy="delete", or "compact,delete" if the broker compacts the topic'
                 )
-            return config_records(TOPIC_RESOURCE, topic, configs)
+            limit = compaction_limit({**image.topic_config(topic), **configs}) if "cleanup.policy" in configs else {}
+            return config_records(TOPIC_RESOURCE, topic, {**configs, **limit})
 
         self._host.change(decide)
         self._check_retention(topic, options)

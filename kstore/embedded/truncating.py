@@ -2,13 +2,14 @@
 
 A follower that loses a marker fetches it again. Nothing would end the transaction here, and it would hide all later
 records from readers at read_committed. So a truncation that separates a transaction from its marker is refused.
+So is one within a batch, because it would remove the earlier records of that batch too.
 """
 
 from collections.abc import Callable
 from typing import NamedTuple
 
 from kstore.embedded.reading.reader import check_range
-from kstore.errors import InvalidTxnStateError
+from kstore.errors import InvalidTxnStateError, OffsetOutOfRangeError
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.producers.producer_replay import transactions_across
 from kstore.log.producers.producer_state import ProducerState
@@ -26,7 +27,7 @@ class Cut(NamedTuple):
 
 
 class Truncation:
-    """Removes the batch that contains `offset`, and all later ones. Its methods run while the log does not change.
+    """Removes the records from `offset` on. Its methods run while the log does not change.
 
     They raise OffsetOutOfRangeError, InvalidTxnStateError, KafkaStorageError and CorruptRecordError.
     """
@@ -53,6 +54,12 @@ class Truncation:
             split = _split_at(log, end_offset) if end_offset >= log.log_start_offset else []
             if split and end_offset > log.log_start_offset:
                 raise self._refusal(split)
+            if found is not None and (first_offset := max(end_offset, log.log_start_offset)) < offset:
+                raise OffsetOutOfRangeError(
+                    f"{log.topic_partition} is not truncated to offset {offset}, because the offsets {first_offset} to"
+                    f" {found.last_offset} are stored as one batch. Truncate to {found.last_offset + 1} to keep the"
+                    f" batch, or to {first_offset} to remove it"
+                )
         except OSError as error:
             raise log.log_dir.io_error(f"looking up offset {offset} of {log.topic_partition}", error) from error
         # If retention has deleted the first records of a split transaction, its state has to go with the whole log.

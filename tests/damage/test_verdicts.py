@@ -20,6 +20,7 @@ from kstore.log.segment.torn_writes import Rest
 from kstore.log.storage.cleaner_notes import read_notes
 from kstore.log.storage.directory import DiskDirectory
 from kstore.log.stored_end import find_end, writer_of
+from tests.embedded.logs import give_up
 
 RECORDS, BATCH = 20, 1070
 CLEAN, SPARE, TORN, DAMAGED = EndState
@@ -126,7 +127,13 @@ def test_every_reader_follows_the_verdict_on_the_end(tmp_path, caplog, name, end
     assert statuses(path) == {"verify": shows, "dump": shows, "repair": refuses, "backup": refuses}
 
     readonly, writable = read(path, caplog, readonly=True), read(path, caplog)
-    assert readonly.records == writable.records == records
+    assert readonly.records == records
+    if has_lost_flushed and writable.sign == "KafkaStorageError":
+        assert readonly.sign in ("ERROR", "CorruptRecordError")
+        give_up(path)
+        assert read(path, caplog).records >= records
+        return
+    assert writable.records == records
     if state is DAMAGED:
         assert {readonly.sign, writable.sign} <= {"ERROR", "CorruptRecordError"}
     else:
@@ -197,9 +204,9 @@ def test_every_reader_reports_a_lost_segment(tmp_path, caplog, has_rounded_times
     round_times(segments if has_rounded_times else ())
     remove(segments[1])
     assert set(statuses(path).values()) == {1}
-    for readonly in (True, False):
-        assert read(path, caplog, readonly=readonly) == Seen(15, "WARNING")
-        assert read(path, caplog, by_cursor, readonly=readonly) == Seen(5, "CursorError")
+    assert read(path, caplog, readonly=True) == Seen(15, "WARNING")
+    assert read(path, caplog, by_cursor, readonly=True) == Seen(5, "CursorError")
+    assert read(path, caplog) == Seen(0, "KafkaStorageError")
 
 
 @pytest.mark.parametrize(("remedy", "records"), [("--give-up", 15), ("--from=backup", 20)])
@@ -220,7 +227,7 @@ def test_cursor_stops_at_a_gap_even_if_the_history_is_unknown(tmp_path, caplog, 
     assert statuses(path) == {"verify": 1, "dump": 0, "repair": 1, "backup": 1}
     assert "offsets 5 to 9 are missing" in capsys.readouterr().err
     assert read(path, caplog, by_cursor, readonly=True) == Seen(5, "CursorError")
-    assert read(path, caplog, by_cursor) == Seen(5, "CursorError")
+    assert read(path, caplog, by_cursor) == Seen(0, "KafkaStorageError")
 
 
 @pytest.fixture

@@ -8,8 +8,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 import kstore
 from kstore._native.storage.zeros_ahead import set_min_small_flushes
+from kstore.cli.main import main
 from tests.judge.java import wait_until
 
 NOW = 1_700_000_000_000
@@ -101,6 +104,13 @@ def flip(path: Path, position: int, bits: int = 0x40) -> None:
         byte = file.read(1)[0]
         file.seek(position)
         file.write(bytes([byte ^ bits]))
+
+
+def give_up(path) -> None:
+    """Checks that a log which has lost flushed records does not open, and gives those records up."""
+    with pytest.raises(kstore.KafkaStorageError, match="records are lost"):
+        open_log(path)
+    assert main(["log", "repair", str(path), "--give-up", "--execute"]) == 0
 
 
 def damage_in(path):

@@ -52,6 +52,7 @@ class Machine(ExitStack):
 def lose_flushed_records(machine):
     machine.close()
     os.truncate(first_segment(machine.log), 300)
+    (Path(machine.log.path).parent / "recovery-point-offset-checkpoint").unlink()  # Otherwise the log does not open.
     machine.start()
 
 

@@ -146,3 +146,25 @@ def test_tend_compacts_although_the_last_search_was_just_now(tmp_path):
             log.append("v", key="a")
         log.tend()
         assert offsets(log) == [1, 2]
+
+
+@pytest.mark.parametrize("way", ["log", "store", "configured store"])
+def test_deleted_value_leaves_the_files_after_a_week_by_default(tmp_path, way):
+    clock = kstore.ManualClock()
+    with ExitStack() as stack:
+        if way == "log":
+            owner = log = kstore.Log.open(tmp_path, cleanup_policy="compact", clock=clock, background=False)
+        else:
+            owner = kstore.LogStore.open(tmp_path, clock=clock, background=False)
+            owner.create("t", **({"cleanup_policy": "compact"} if way == "store" else {}))
+            owner.configure("t", cleanup_policy="compact")
+            log = owner.log("t")
+        stack.enter_context(owner)
+        log.append(b"secret", key="ann")
+        log.extend([kstore.Message(bytes(100), key=str(key)) for key in range(100)])
+        log.compact()
+        log.append(None, key="ann")  # Too little has changed for an ordinary compaction.
+        for _ in range(3):
+            clock.advance(4 * 24 * 3600 * 1000)
+            owner.tend()
+    assert not has_secret(tmp_path)

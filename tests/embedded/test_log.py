@@ -227,11 +227,13 @@ def test_the_end_can_be_cut_off(log: kstore.Log) -> None:
     assert log.append(b"new") == 2
 
 
-def test_truncation_within_a_batch_removes_the_whole_batch(tmp_path: Path) -> None:
+def test_truncation_within_a_batch_is_refused(tmp_path: Path) -> None:
     with kstore.Log.open(tmp_path) as log:
         log.append(b"0")
         log.extend([b"1", b"2", b"3"])
-        assert log.truncate_to(3) == 1
+        with pytest.raises(kstore.OffsetOutOfRangeError, match="Truncate to 4 to keep the batch, or to 1 to remove it"):
+            log.truncate_to(3)
+        assert log.truncate_to(1) == 1
         for offset in (-1, 2):
             with pytest.raises(kstore.OffsetOutOfRangeError):
                 log.truncate_to(offset)

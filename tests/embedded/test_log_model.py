@@ -5,6 +5,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
@@ -60,7 +61,10 @@ class LogBesideList(RuleBasedStateMachine):
         offset = data.draw(st.integers(self.start, self.end))
         torn = next((batch.start for batch in self.batches if offset in batch), offset)
         self.end = max(torn, self.start)
-        assert self.log.truncate_to(offset) == self.end
+        if self.end < offset:
+            with pytest.raises(kstore.OffsetOutOfRangeError, match=f"one batch.* or to {self.end} to remove it"):
+                self.log.truncate_to(offset)
+        assert self.log.truncate_to(self.end) == self.end
         self.batches = [batch for batch in self.batches if batch.stop <= torn]
         self.values = {each: value for each, value in self.values.items() if each < torn}
 

@@ -31,12 +31,13 @@ class LogCallsCore:
 
         If you pass `expected_offset` and the record would get a different offset, the call raises OffsetConflictError.
         It can also raise MessageTooLargeError, InvalidRecordError or KafkaStorageError. After any of these errors, the
-        log is unchanged.
+        log is unchanged, with one exception: if the flush has failed, the log may contain the record when you open it
+        again.
         """
 
     def __getitem__(self, offset: int) -> Record:
         """Returns the record at this offset. A negative offset counts back from the end, so `log[-1]` is the last
-        record.
+        record. Only an offset that is not negative reaches a record of an open or aborted transaction.
 
         Raises NoSuchRecordError, which is an IndexError, if there is no such record, and CorruptRecordError if it is
         damaged.

@@ -24,7 +24,8 @@ cdef class LogCallsCore:
 
         A str is stored as UTF-8. `headers` are (name, value) pairs, or a mapping. `timestamp_ms` may be a datetime, and
         is the current time by default. If the next offset is not `expected_offset`, OffsetConflictError is raised. Also
-        raises MessageTooLargeError, InvalidRecordError, KafkaStorageError. The log is then unchanged.
+        raises MessageTooLargeError, InvalidRecordError, KafkaStorageError. The log is then unchanged, unless
+        its flush has failed.
 
         A queue hands the record out only from `not_before` on, which is a time, or a timedelta from now.
         """

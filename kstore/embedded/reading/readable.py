@@ -14,11 +14,13 @@ from kstore.embedded.reading.arguments import limit_of, offset_of
 from kstore.embedded.reading.cursor import Cursor
 from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
 from kstore.embedded.reading.progress import Progress
+from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.reading.sending import Sent, Slice, send
 from kstore.embedded.reading.source import Source
 from kstore.embedded.reading.views.table import Table
 from kstore.errors import NoSuchRecordError, OffsetOutOfRangeError
 from kstore.late_imports import load
+from kstore.log.storage.files import TRANSACTIONAL
 from kstore.log.storage.reader_files import other_readers
 from kstore.model import LONG_MAX
 from kstore.times import Duration, Time, seconds_of, timestamp_ms_of
@@ -66,7 +68,7 @@ class ReadableLog(Source):
 
     def __getitem__(self, offset: int) -> Record:
         """Returns the record at this offset. A negative offset counts back from the end, so `log[-1]` is the last
-        record.
+        record. Only an offset that is not negative reaches a record of an open or aborted transaction.
 
         Raises NoSuchRecordError, which is an IndexError, if there is no such record, and CorruptRecordError if it is
         damaged.
@@ -89,12 +91,26 @@ class ReadableLog(Source):
         why = f"the log has the offsets [{start_offset}, {end_offset})"
         try:
             if start_offset <= offset < end_offset:
-                if (record := self._record_at(offset)) is not None:
+                if (record := self._record_at(offset)) is None:
+                    why = "it is a transaction marker" if self._is_marker(offset) else "compaction has removed it"
+                elif wanted < 0 and self._is_uncommitted(offset):
+                    why = f"offset {offset} belongs to an open or aborted transaction"
+                else:
                     return record
-                why = "it is a transaction marker" if self._is_marker(offset) else "compaction has removed it"
         except OffsetOutOfRangeError:
             why = "it was just deleted"
         raise NoSuchRecordError(f"{self._topic_partition} has no record at offset {wanted}: {why}")
+
+    def _is_uncommitted(self, offset: int) -> bool:
+        header = self._header_at(offset)
+        if (
+            header is None
+            or not header.attributes & TRANSACTIONAL
+            or (batch := batch_from(self._fetch, offset)) is None
+        ):
+            return False
+        committed = self._committed_finder()(offset, offset + 1)
+        return committed.end_offset <= offset or not committed.has(batch)
 
     def _before_last_markers(self, start_offset: int, end_offset: int) -> int:
         while end_offset > start_offset and self._is_marker(end_offset - 1):

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from math import ceil
 from weakref import ref
 
-from kstore._native.batches.batch import iter_batches
+from kstore._native.batches.batch import RecordBatch, iter_batches
 from kstore._native.batches.record import Record
 from kstore._native.library.lookup import Place
 from kstore._native.library.piece import piece_of
@@ -21,7 +21,7 @@ from kstore.embedded.reading.truncation_watch import TruncationWatch
 from kstore.errors import NotCachedError
 from kstore.log.recoveries import Recovery
 from kstore.log.storage.directory import LOG_SUFFIX
-from kstore.log.storage.files import CONTROL
+from kstore.log.storage.files import CONTROL, Header
 from kstore.model import LONG_MAX, TopicPartition
 
 
@@ -222,10 +222,13 @@ class Source(ABC):
         found = self._find_record(offset) if 0 <= offset < LONG_MAX else None
         return found or next(piece_of(reader.content(self._fetch(offset, 1)), offset, offset + 1), None)
 
-    def _is_marker(self, offset: int, *, wait: bool = True) -> bool:
-        """Reads only the header of the batch. Without `wait` it may raise NotCachedError."""
+    def _header_at(self, offset: int, *, wait: bool = True) -> Header | RecordBatch | None:
+        """Of the batch with `offset`, or the next one. Without `wait` it may raise NotCachedError."""
         records = self._fetch(offset, 1) if wait else self._fetch_cached(offset, 1)
         if isinstance(records, bytes):
-            return any(batch.is_control and batch.base_offset == offset for batch in iter_batches(records))
-        header = next(iter(records.batch_headers()), None)
+            return next(iter_batches(records), None)
+        return next(iter(records.batch_headers()), None)
+
+    def _is_marker(self, offset: int, *, wait: bool = True) -> bool:
+        header = self._header_at(offset, wait=wait)
         return header is not None and header.attributes & CONTROL != 0 and header.base_offset == offset

@@ -36,7 +36,7 @@ from kstore.embedded.shared.appender import Appender
 from kstore.embedded.shared.maintainer import MaintainedLogs, Maintainer
 from kstore.embedded.shared.member_options import MemberOptions, Subject
 from kstore.embedded.shared.membership import MAINTAINER, MEMBER, TURN, Membership
-from kstore.embedded.single import check_is_single, lead_single
+from kstore.embedded.single import check_is_single, load_single
 from kstore.embedded.tending import MaintenanceThread
 from kstore.errors import (
     CorruptRecordError,
@@ -148,8 +148,7 @@ class SharedHost(Appender):
         page, now_ms = self._membership.create_page(), self.clock.now_ms()
         logs = LogManager([self.root], self.config, takes_locks=False)
         try:
-            logs.load_all(now_ms)
-            partition = lead_single(logs, self.root, now_ms)
+            partition = load_single(logs, self.root, now_ms)
             log, active = partition.log, partition.log.segments.active
             log.prepare_append(log.latest_epoch, log.log_end_offset)
             page[LEADER_EPOCH], page[FLUSHED_OFFSET] = log.latest_epoch, log.recovery_point

@@ -174,6 +174,18 @@ class LogTable:
 
     # --- loading ---
 
+    @contextmanager
+    def refusing_losses(self) -> Iterator[None]:
+        """To be used around the loading of logs that have no other replica (rule known-loss).
+
+        It has to end, because a move opens its log again.
+        """
+        for log_dir in self.dirs:
+            log_dir.refuses_losses = True
+        yield
+        for log_dir in self.dirs:
+            log_dir.refuses_losses = False
+
     def load_all(
         self,
         now_ms: int,

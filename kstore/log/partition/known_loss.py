@@ -1,4 +1,4 @@
-"""A standalone broker loads no log that is known to lack records, because readers would skip them (rule known-loss).
+"""A standalone broker and the library load no log that is known to lack records (rule known-loss).
 
 The checks come before recovery, and leave the signs of the loss in place. So each start refuses the log, until its
 files are back or `kstore log repair` has dealt with it. Gaps that compaction or a power cut may explain do not count.
@@ -38,7 +38,7 @@ from kstore.model import LONG_MAX
 
 def remedy(path: str) -> str:
     command = f"kstore log repair {shell_word(path)} --give-up --execute"
-    return f"Stop the broker, and put the files back. To give their records up instead, run `{command}`"
+    return f"Stop the broker or program, and put the files back. To give their records up instead, run `{command}`"
 
 
 def refuse_removed_files(options: LoadOptions, names: list[str], removed: list[int]) -> None:

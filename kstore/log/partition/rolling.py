@@ -66,6 +66,8 @@ def roll(log: LogState, *, now_ms: int, expected_next_offset: int = 0) -> Segmen
         wait_for_disk(log, wait=True)
     try:
         active.records.trim()  # first, because only the last segment may end with zeros (rule zeros-ahead)
+        if log.log_dir.policy.checks_path:
+            _check_path(log)
         for suffix in SEGMENT_SUFFIXES:
             if log.directory.delete(file_name(new_offset, suffix)):
                 logger.warning(
@@ -91,6 +93,17 @@ def roll(log: LogState, *, now_ms: int, expected_next_offset: int = 0) -> Segmen
     take_snapshot(log.producer_state, log.log_dir)
     log.log_dir.unflushed_partitions.append(log.topic_partition)
     return segment
+
+
+def _check_path(log: LogState) -> None:
+    """In a directory that has replaced the log's, a new segment would follow other records, or a gap.
+
+    Raises KafkaStorageError, OSError.
+    """
+    if log.directory.size_of(log._active.file_names()[0]) < log._active.size:
+        # `fail` would mark the other directory.
+        log.log_dir.failure = "its files were moved, shortened or replaced while it was open"
+        log.log_dir.check()
 
 
 def skip_to(log: LogState, offset: int, *, now_ms: int) -> None:

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
 # The bit of a control batch in `Header.attributes`.
 CONTROL = 0x20
+TRANSACTIONAL = 0x10
 
 
 class Header(Protocol):

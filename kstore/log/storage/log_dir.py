@@ -115,13 +115,19 @@ class DirPolicy(NamedTuple):
     looks_for_readers: bool
     # The logs' `flush.messages` is the one with which their files were written.
     trusts_flush_setting: bool
+    # A roll checks that the log's path still leads to its files. A broker repairs a changed segment instead.
+    checks_path: bool
 
 
 BROKER_POLICY = DirPolicy(
-    adds_zeros_ahead=False, may_wait_for_disk=False, looks_for_readers=False, trusts_flush_setting=True
+    adds_zeros_ahead=False,
+    may_wait_for_disk=False,
+    looks_for_readers=False,
+    trusts_flush_setting=True,
+    checks_path=False,
 )
 LIBRARY_POLICY = DirPolicy(
-    adds_zeros_ahead=True, may_wait_for_disk=True, looks_for_readers=True, trusts_flush_setting=False
+    adds_zeros_ahead=True, may_wait_for_disk=True, looks_for_readers=True, trusts_flush_setting=False, checks_path=True
 )
 
 
@@ -175,7 +181,7 @@ class LogDir(LogDirCore):
         self.may_have_lost_pages = False
         # True if the last process kept rule start-before-unlink, so that retention explains no higher log start.
         self.has_stored_starts = False
-        # True while a standalone broker or a store loads its logs (rule known-loss).
+        # True while a standalone broker or the library loads its logs (rule known-loss).
         self.refuses_losses = False
         # True if other brokers may have copies that repair damage.
         self.is_in_cluster = False

@@ -103,7 +103,7 @@ _ROWS = (
         "transaction.version",
         "2",
         "0",
-        "On a new broker, a delayed request cannot end a producer's next transaction",
+        "On a new standalone broker, a delayed request of a Java 4 client cannot end its next transaction",
         brokers=(STANDALONE,),
     ),
 )

@@ -1,6 +1,7 @@
 """Other programs add files to a log's directory, or replace it."""
 
 import shutil
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -60,3 +61,19 @@ def test_readers_of_a_deleted_log_leave_its_successor_alone(tmp_path, request, s
             call()
     new = kstore.Log.open(Path(old.path), readonly=True)
     assert drain(new.queue(path=queue.path)) == offsets(new.cursor(path=cursor.path)) == [0, 1, 2]
+
+
+def test_log_creates_no_segment_in_a_copy_that_has_replaced_it(tmp_path):
+    log = kstore.Log.open(tmp_path / "log", segment_bytes=1024)
+    log.append(bytes(400))
+    shutil.copytree(tmp_path / "log", tmp_path / "copy")
+    log.append(bytes(400))
+    (tmp_path / "log").rename(tmp_path / "old")
+    (tmp_path / "copy").rename(tmp_path / "log")
+    with pytest.raises(kstore.KafkaStorageError, match="replaced while it was open"):
+        log.append(bytes(400))
+    with suppress(kstore.KafkaStorageError):
+        log.close()
+    for name, count in (("old", 2), ("log", 1)):
+        with kstore.Log.open(tmp_path / name) as log:
+            assert len(list(log)) == count

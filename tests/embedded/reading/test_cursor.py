@@ -10,7 +10,7 @@ import pytest
 
 import kstore
 from tests.cli.run import Kstore
-from tests.embedded.logs import compacted_log, fill, first_segment, flip, offsets, open_log
+from tests.embedded.logs import compacted_log, fill, first_segment, flip, give_up, offsets, open_log
 from tests.embedded.reading.test_isolation import Transactions
 
 RESET = r"Call cursor.reset\(\) to continue at the start of the log"
@@ -123,14 +123,16 @@ def test_truncation_during_a_read_names_the_offset_to_reset_to(writer, cursor):
         next(records)
 
 
-def test_power_cut_that_takes_committed_records_raises(tmp_path):
+def test_cursor_continues_after_records_that_were_given_up(tmp_path):
     with open_log(tmp_path) as log:
         fill(log, 4)
         commit_after(log.cursor("mailer"), 4)
     os.truncate(first_segment(log), first_segment(log).stat().st_size // 2)
     (tmp_path / ".kafka_cleanshutdown").unlink()
-    with open_log(tmp_path) as log, pytest.raises(kstore.CursorError, match=r"at offset 4, but .* the log ends at 2"):
-        log.cursor("mailer").read()
+    give_up(tmp_path)
+    with open_log(tmp_path) as log:
+        fill(log, 2)
+        assert offsets(log.cursor("mailer")) == [4, 5]
 
 
 def test_compaction_of_the_last_read_record_is_no_error(tmp_path):

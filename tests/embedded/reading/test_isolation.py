@@ -114,6 +114,20 @@ def test_aborted_records_are_left_out_and_open_ones_end_the_read(log: kstore.Log
     assert [record.offset for record in reading.read(isolation="read_uncommitted")] == [0, 1, 2]
 
 
+def test_offset_from_the_end_reaches_only_committed_records(log: kstore.Log, reading: Reading) -> None:
+    transactions = Transactions(log)
+    transactions.write(1)
+    with pytest.raises(kstore.NoSuchRecordError, match="offset 0 belongs to an open or aborted transaction"):
+        reading[-1]
+    transactions.end(1, commit=False)
+    with pytest.raises(kstore.NoSuchRecordError, match="offset 0 belongs to an open or aborted transaction"):
+        reading[-1]
+    assert reading[0].value == b"1.0"
+    transactions.write(1)
+    transactions.end(1, commit=True)
+    assert reading[-1].offset == 2
+
+
 def test_reader_after_an_open_transaction_gets_nothing_of_it(log: kstore.Log, reading: Reading) -> None:
     """The transaction began many segments before the offset. Another process sees it only at its next record."""
     transactions = Transactions(log)

@@ -101,7 +101,8 @@ def test_look_ups_agree_with_a_model(tmp_path, kind, seed):
                     chance.randint(writer.start_offset, (writer.start_offset + writer.end_offset) // 2)
                 )
             elif action == 2 and kind != "shared":
-                writer.truncate_to(max(writer.start_offset, min(start, writer.end_offset)))
+                ends = [batch.base_offset for batch in writer.read_batches() if batch.next_offset > start]
+                writer.truncate_to(max(writer.start_offset, min(start, writer.end_offset, *ends)))
             kept = range(writer.start_offset, writer.end_offset)
             model = {offset: pair for offset, pair in model.items() if offset in kept}
             for size in chance.choices([1, 1, 1, 3, 40], k=chance.choice([0, 12, 12])):

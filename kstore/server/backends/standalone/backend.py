@@ -26,7 +26,7 @@ from kstore.protocol.messages.metadata_records import FeatureLevelRecord, Produc
 from kstore.protocol.schema import Message
 from kstore.server.apis import APIS, Apis
 from kstore.server.backends.standalone.access_registries import MetadataAcls, MetadataUsers
-from kstore.server.backends.standalone.lost_partitions import LostPartitions, refusing_losses
+from kstore.server.backends.standalone.lost_partitions import LostPartitions
 from kstore.server.backends.standalone.metadata_dir import open_metadata, stray_check
 from kstore.server.backends.standalone.metadata_snapshot import write_snapshot
 from kstore.server.backends.standalone.one_directory import leave_other_directories
@@ -101,7 +101,7 @@ class StandaloneBackend(MetadataBackend):
         context.producer_ids = ProducerIds(self._claim_producer_ids)
 
     async def load_logs(self, load: Callable[[], None]) -> None:
-        with refusing_losses(self._context.replicas.logs):
+        with self._context.replicas.logs.refusing_losses():
             await super().load_logs(load)
 
     async def load_registries(self, rules: AccessRules | None, quotas: ClientQuotas) -> Registries:

@@ -4,8 +4,6 @@ A crash or a full disk may also have kept a new partition from getting its direc
 """
 
 import logging
-from collections.abc import Iterator
-from contextlib import contextmanager
 
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.other_directories import listed
@@ -19,16 +17,6 @@ from kstore.model import TopicPartition
 from kstore.server.metadata.lost_logs import lost_logs
 
 log = logging.getLogger(__name__)
-
-
-@contextmanager
-def refusing_losses(logs: LogManager) -> Iterator[None]:
-    """To be used around the loading of the logs. It has to end, because a move opens its log again."""
-    for log_dir in logs.dirs:
-        log_dir.refuses_losses = True
-    yield
-    for log_dir in logs.dirs:
-        log_dir.refuses_losses = False
 
 
 class LostPartitions:

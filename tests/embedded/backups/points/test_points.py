@@ -21,7 +21,7 @@ from kstore.embedded.backups.points.health import check_newest
 from kstore.embedded.backups.points.history import History
 from kstore.log.recoveries import note_loss
 from kstore.log.storage.directory import DiskDirectory
-from tests.embedded.logs import fill, first_segment, flip, open_log, wait_for
+from tests.embedded.logs import fill, first_segment, flip, give_up, open_log, wait_for
 from tests.fix_broker import batch
 
 HOUR_MS = 3_600_000
@@ -209,6 +209,7 @@ def test_older_files_in_the_same_directory_do_not_displace_the_backup(scene, log
     scene.back_up()
     log.close()
     shutil.copytree(tmp_path / "older", scene.source, dirs_exist_ok=True)
+    give_up(scene.source)
     open_log(scene.source).close()
     with pytest.raises(kstore.BackupError, match="name a new prefix"):
         scene.back_up()
