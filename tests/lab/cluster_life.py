@@ -24,7 +24,8 @@ from tests.lab.cluster import JAVA, Cluster
 
 pytestmark = pytest.mark.timeout(1800)
 
-OLD_COMMIT, OLD_VERSION = "4741d1d", "0.1.0"
+# The last release.
+OLD_COMMIT, OLD_VERSION = "48a57197", "0.8.0"
 UPGRADE_SEGMENTS = "kafka-logs/upgrade-*[0-9]/*.log"  # not those of moved replicas, which end with -delete
 MONITORING = ROOT / "deploy/monitoring"
 RULES = yaml.safe_load((MONITORING / "alerts.yml").read_text())["groups"][0]["rules"]

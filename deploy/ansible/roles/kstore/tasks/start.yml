@@ -13,7 +13,6 @@
     systemd-run --quiet --wait --pipe --collect --property=EnvironmentFile=-/etc/kstore/environment --uid=kstore
     {{ kstore_release }}/bin/kstore-server --check /etc/kstore/server.properties.new
   changed_when: false
-  when: kstore_has_check | bool
 
 - name: Store the users that brokers and playbooks need
   ansible.builtin.include_tasks: users.yml
@@ -24,14 +23,6 @@
     src: kstore.service.j2
     dest: /etc/systemd/system/kstore.service
     mode: "0644"
-
-# When version 0.1.0 stops as a leader, its successors can stall producers with acks=all until it is back.
-- name: Move the leaders away from version 0.1.0
-  ansible.builtin.command:
-    cmd: "{{ kstore_move_leaders }} away {{ kstore_broker_id }} /opt/kstore/moved-leaders"
-    stdin: "{{ lookup('ansible.builtin.file', 'move_leaders.py') }}"
-  changed_when: true
-  when: kstore_machine.is_active and kstore_machine.version == '0.1.0'
 
 # One task, because the present release may refuse the new configuration.
 - name: Make the configuration and the release the current ones

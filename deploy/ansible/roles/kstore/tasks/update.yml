@@ -16,9 +16,3 @@
 
     - name: Give the broker its partitions back
       ansible.builtin.import_tasks: elect.yml
-
-- name: Move the leaders back, also those of an interrupted run
-  ansible.builtin.command:
-    cmd: "{{ kstore_move_leaders }} back {{ kstore_broker_id }} /opt/kstore/moved-leaders"
-    stdin: "{{ lookup('ansible.builtin.file', 'move_leaders.py') }}"
-    removes: /opt/kstore/moved-leaders

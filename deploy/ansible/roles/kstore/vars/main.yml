@@ -67,10 +67,8 @@ kstore_store_dirs: "{{ [cluster_store[7:] | urldecode] if cluster_store.startswi
 # For the command `kstore` of a release.
 kstore_client_environment: "{{ {'KSTORE_CLIENT_CONFIG': '/etc/kstore/admin.properties'} if cluster_is_secured | bool else {} }}"
 
-kstore_move_leaders: /usr/bin/python3 - {{ kstore_release }}/bin/kstore {{ kstore_bootstrap }} {{ kstore_wait_s }}
 kstore_has_expired: "{{ kstore_certificate.stdout | default('') == 'expired' }}"
 kstore_is_cut_off: "{{ kstore_machine.is_active and (kstore_restart_now | bool or kstore_has_expired | bool) }}"
-kstore_has_check: "{{ kstore_chosen_version != '0.1.0' }}"
 
 # Known after check.yml. Machines outside of --limit are not inspected.
 kstore_inspected: >-
