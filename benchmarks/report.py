@@ -39,7 +39,6 @@ class Figure(NamedTuple):
     limit: str = ""  # the best value that the clients or the machine allow
     notes: str = ""
     bound: float | None = None  # a goal for the median of kstore's own values
-    checkout_goal: float | None = None  # replaces `goal` if the peer is an earlier kstore
 
     @property
     def ratio(self) -> Ratio:

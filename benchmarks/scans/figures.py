@@ -25,16 +25,9 @@ CHOICES = {"only": tuple(LOADS)}
 ROUNDS = 45  # A scan takes only milliseconds, so single rounds differ much.
 RELEASE = "the checkout"
 PARQUET_LOADS = ("none", "lz4", "zstd")
-# The least ratio for a load and its peer. Those for a checkout assume release 0.7.
-GOALS = {
-    ("none", ONE_COLUMN): 0.7,
-    ("none", EQUAL_WORK): 1.3,
-    ("none", RELEASE): 1.6,
-    ("readonly", RELEASE): 1.6,
-    ("lz4", RELEASE): 1,
-    ("zstd", RELEASE): 1,
-}
-# No other load may be 10 % slower than in a release.
+# The least ratio for a load and its peer.
+GOALS = {("none", ONE_COLUMN): 0.7, ("none", EQUAL_WORK): 1.3}
+# No load may be 10 % slower than in a release.
 RELEASE_GOAL = 0.9
 
 

@@ -44,8 +44,6 @@ LOADS = {
 BACK_ENDS = {"zookeeper": (KAFKA_WITH_ZOOKEEPER, ""), "kraft": ("kafka-4.3.0", KRAFT)}
 CHOICES = {"only": tuple(LOADS), "on": tuple(BACK_ENDS)}
 UNITS = {"cpu": "ms of CPU for each", "p50": "ms", "p99": "ms"}
-# The ratios to release 0.6, by load.
-GOALS = {"transactions": {"cpu": 0.75}, "commits": {"cpu": 0.8}}
 
 
 class Sample(NamedTuple):
@@ -101,16 +99,14 @@ def started(versions: Versions, directory: Path) -> Iterator[Mapping[str, Side]]
         yield {side: Side(cluster, workers) for side, cluster in clusters.items()}
 
 
-def compare(
-    name: str, load: Load, sides: Mapping[str, Side], rounds: int, goals: Mapping[str, float] | None
-) -> list[Figure]:
+def compare(name: str, load: Load, sides: Mapping[str, Side], rounds: int) -> list[Figure]:
     for side in sides.values():
         side.warm_up(load)
     samples = run_pairs(sides, lambda side: sides[side].run(load), rounds, title=name)
     for side in sides.values():
         side.close_clients()
     is_cold = PEER in samples and median(each.compiler_part for each in samples[PEER]) > COLD_COMPILER_PART
-    return [figure._replace(is_kafka_cold=is_cold) for figure in figures_of(name, samples, UNITS, goals)]
+    return [figure._replace(is_kafka_cold=is_cold) for figure in figures_of(name, samples, UNITS)]
 
 
 def main(
@@ -122,13 +118,10 @@ def main(
     rounds: int = 15,
 ) -> None:
     figures = []
-    has_goals = against is not None and '"0.6.' in Path(against, "kstore/_version.py").read_text()
     for back_end in on:
         kafka, suffix = BACK_ENDS[back_end]
         versions = {side: version + suffix for side, version in versions_of(kafka, against, alone=alone).items()}
         with prepared(directory) as workplace, started(versions, workplace) as sides:
             for name in only:
-                figures += compare(
-                    f"{back_end}-{name}", LOADS[name], sides, rounds, GOALS.get(name) if has_goals else None
-                )
+                figures += compare(f"{back_end}-{name}", LOADS[name], sides, rounds)
     print(f"{report(figures, peer_title(against))}\n{description()}.")

@@ -109,8 +109,7 @@ def begin_scrub(*brokers: Broker) -> None:
     """Lets kstore begin a round of its scrub, because clients must not notice one. Kafka has no scrub."""
     for broker in brokers:
         if isinstance(broker, KstoreServer):
-            if not broker.environment:  # An earlier release may load nothing in advance.
-                broker.wait_until_settled()
+            broker.wait_until_settled()
             broker.signal(signal.SIGUSR1)
 
 

@@ -42,15 +42,13 @@ class Load(NamedTuple):
     rate_goal: float = 1
     batches_per_request: int = 1
     cpu_goal: float = 1
-    # For the CPU time beside release 0.7.
-    checkout_cpu_goal: float | None = None
 
 
 # Small batches come first, because their many requests warm Kafka up for the others too.
 LOADS = {
     "zstd-16k": Load(ZSTD, 16_000),
     "gzip-16k": Load(GZIP, 16_000, rate_goal=1.1),
-    "lz4-16k": Load(LZ4, 16_000, checkout_cpu_goal=0.8),
+    "lz4-16k": Load(LZ4, 16_000),
     "zstd-16k-wide": Load(ZSTD, 16_000, batches_per_request=30),
     "gzip-900k": Load(GZIP, 900_000, rate_goal=1.1),
     "lz4-900k": Load(LZ4, 900_000, rate_goal=1.05, cpu_goal=0.8),
@@ -155,9 +153,7 @@ def compare(setup: Setup, name: str, brokers: Mapping[str, Broker]) -> list[Figu
     runs = pairs(name)
     figures = [
         figure_of(f"{name}-rate", "MB/s", runs, megabytes_per_s, load.rate_goal)._replace(is_more_better=True),
-        figure_of(name, "s of CPU per GB", runs, cpu_per_gb, load.cpu_goal)._replace(
-            checkout_goal=load.checkout_cpu_goal
-        ),
+        figure_of(name, "s of CPU per GB", runs, cpu_per_gb, load.cpu_goal),
     ]
     if not setup.is_peer_kafka:
         at_half = pairs(f"{name}-half", median(run.rate for run in runs[PEER]) / 2)

@@ -48,7 +48,7 @@ def main(
     with prepared(directory) as workplace:
         figures = measure(only, workplace, against, is_short=short, rounds=rounds)
     if against:  # The goals are ratios to Kafka.
-        figures = [figure._replace(goal=figure.checkout_goal) for figure in figures]
+        figures = [figure._replace(goal=None) for figure in figures]
     print(f"{report(figures, peer_title(against))}\n{description()}.")
     BENCH_DIRECTORY.mkdir(exist_ok=True)
     (BENCH_DIRECTORY / "figures.json").write_text(json.dumps([each._asdict() for each in figures], indent=1) + "\n")
