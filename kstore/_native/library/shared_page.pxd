@@ -36,7 +36,7 @@ cpdef enum:
     MAINTAINED_BASE_OFFSET
     MAINTAINED_SIZE
     MAINTAINED_START_OFFSET
-    # 1 while the stored options keep out release 0.3.0, because members have had different ones.
+    # 1 while members may have different options. Appenders then check whether one of them requires keys.
     HAS_SEVERAL_OPTIONS
     # These two only rise. The end of the log when a process last opened a segment to append to it, and the end of the
     # last fsync that went through such a descriptor.

@@ -2,9 +2,6 @@
 
 The end has two copies. A writer fills the unused one and then switches, so a kill leaves the old or the new end, and a
 reader needs no lock.
-
-Releases up to 0.4.0 would leave zeros in a segment that they seal. But they take every `state` other than 0 for a
-change that a kill has interrupted. So before they append, roll or close, they repair the end, which removes the zeros.
 """
 
 cimport cython

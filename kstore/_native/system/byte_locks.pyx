@@ -4,9 +4,8 @@
     .lock            0, as a lock of a process   the owner of a log directory              log/dirs/dir_lock.py
                      from 1 on                   the same; the length names its process
                      below 2**62 - 1, shared     the members of a shared log               embedded/shared/membership.py
-                     2**62 - 1, shared           also those of release 0.4.0
                      2**62 + 1, shared           the same, once they have joined
-                     all                         Kafka; shared: members of release 0.3.0
+                     all                         Kafka
     .kstore_shared   0 to 2                      the turn, the maintainer and the members
                      1 to 2 times 2**56          the process with the turn, and the maintainer
                      from 8 * 2**56 on           the members, by their options

@@ -1,8 +1,7 @@
 """The locks of one process on a shared log. The system ends them with the process.
 
-    .lock             a shared lock, which keeps out Kafka and all other exclusive owners. It ends before OLD_RELEASE,
-                      so a lock there is that of a release up to 0.4.0. A member also has the byte PRESENT, which shows
-                      it even if the other file was deleted
+    .lock             a shared lock, which keeps out Kafka and all other exclusive owners. A member also has the byte
+                      PRESENT, which shows it even if the other file was deleted
     .kstore_shared    [ SharedPage | the options of the members, as JSON ], and these locks:
 
     flock                        the appender that changes the end of the log
@@ -12,11 +11,7 @@
     region 1 + TURN, MAINTAINER  the byte with the number of the process that has that byte
     region 8 + Subject           shared by the members: the byte with the CRC-32 of their options for the subject
 
-A process refuses to join one of a release up to 0.4.0, but cannot keep it from joining later. Release 0.3.0 knows no
-regions, and joins only if it has the stored options, so members that differ store SEVERAL in their place. A shared
-flock on `.lock` is its PRESENT.
-
-The portable build takes no flock beside byte locks: none on `.lock`, and that of appenders on `.kstore_appends`.
+The portable build takes no flock alongside byte locks, so its appenders lock `.kstore_appends` instead.
 """
 
 import errno
@@ -52,9 +47,9 @@ logger = logging.getLogger(__name__)
 
 TURN, MAINTAINER, MEMBER = range(3)
 REGION = 2**56
-OLD_RELEASE = 2**62 - 1
+# The length of the shared lock on `.lock`, which must not cover PRESENT.
+LOCK_BYTES = 2**62 - 1
 PRESENT = 2**62 + 1
-SEVERAL = "(several)"
 NETWORK_FILE_SYSTEMS = (b"nfs", b"nfs4", b"cifs", b"smb3", b"ceph", b"afs", b"lustre", b"fuse.sshfs", b"fuse.glusterfs")
 
 _memberships: "WeakSet[Membership]" = WeakSet()
@@ -83,13 +78,8 @@ class Membership:
             raise ConfigError(f"{self._root}: shared=True needs a local file system, not {kind.decode()}")
         path = os.path.join(self._root, LOCK_FILE)
         descriptor = _forks.run_locked(self._open_file, path)
-        if not try_lock(descriptor, SHARED, 0, OLD_RELEASE):
+        if not try_lock(descriptor, SHARED, 0, LOCK_BYTES):
             raise in_use(path, holder_of(descriptor))
-        if locked_range(descriptor, OLD_RELEASE, 1) is not None:
-            raise ConfigError(
-                f"{self._root} is open in a process of kstore 0.4.0 or older, which cannot share it with this release."
-                " Stop that process, or upgrade it to 0.7 first"
-            )
         self.descriptor = self.appends_descriptor = _forks.run_locked(self._open_file, self._path)
         if not calls.KEEPS_LOCKS_APART:
             self.appends_descriptor = _forks.run_locked(self._open_file, os.path.join(self._root, APPENDS_FILE))
@@ -131,8 +121,6 @@ class Membership:
             try_lock(self.descriptor, SHARED, self._byte_for(subject), 1)
         try_lock(self.descriptor, SHARED, MEMBER, 1)
         try_lock(self._files[0].fileno(), SHARED, PRESENT, 1)
-        if calls.KEEPS_LOCKS_APART:
-            fcntl.flock(self._files[0], fcntl.LOCK_SH)
 
     @property
     def is_alone(self) -> bool:
@@ -164,12 +152,12 @@ class Membership:
         page = self._map()
         if not self.all_agree_on(Subject.ALL):
             page[HAS_SEVERAL_OPTIONS] = True
-            self._store(stored | dict.fromkeys(differing, SEVERAL))
             line = (
                 "%s: joining processes with other options: %s. Each process appends and flushes with its own options."
                 " A record is deleted only if all of them would delete it"
             )
-            logger.warning(line, self._root, ", ".join(f"{name}={own[name]}" for name in differing))
+            # The stored options are those of one member. If they equal ours, it is unknown which ones differ.
+            logger.warning(line, self._root, ", ".join(f"{name}={own[name]}" for name in differing or own))
         elif differing:
             self.store_own_options(page)
         return page

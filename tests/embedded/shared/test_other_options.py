@@ -1,13 +1,10 @@
 """Members with different options, as during a reload (guarantee 9.9)."""
 
-import json
 from contextlib import ExitStack
 
 import pytest
 
 import kstore
-from kstore._native.library.shared_page import PAGE_BYTES
-from kstore._native.system.byte_locks import SHARED, try_lock
 from kstore.errors import InvalidRecordError
 from kstore.log.storage.directory import DiskDirectory
 from tests.embedded.logs import fill, offsets, open_log
@@ -67,34 +64,12 @@ def test_other_options_pause_no_deletion_that_all_agree_on(tmp_path, caplog):
         assert (log.start_offset, "paused" in caplog.text) == (3, False)
 
 
-@pytest.mark.parametrize("is_first", [True, False])
-@pytest.mark.parametrize("locked_bytes", [0, 2**62], ids=["0.3.0", "0.4.0"])
-def test_log_that_release_0_4_or_older_has_open_is_refused(tmp_path, locked_bytes, is_first):
-    """These releases lock more of `.lock` than later ones. A length of 0 has no end."""
-    with open_shared(tmp_path) as log:
-        log.append("kept")
-    with ExitStack() as members:
-        if not is_first:
-            members.enter_context(open_shared(tmp_path))
-        with (tmp_path / ".lock").open() as old:
-            assert try_lock(old.fileno(), SHARED, 0, locked_bytes)
-            with pytest.raises(kstore.ConfigError, match=r"kstore 0\.4\.0 or older.*upgrade it to 0\.7"):
-                open_shared(tmp_path)
-        assert offsets(members.enter_context(open_shared(tmp_path))) == [0]
-
-
-def test_no_options_are_stored_that_only_some_members_have(tmp_path):
-    """Release 0.3.0 would join with them, and delete records that the others keep."""
-
-    def stored_flush_ms():
-        return json.loads((tmp_path / ".kstore_shared").read_bytes()[PAGE_BYTES:])["options"]["flush_ms"]
-
-    with open_shared(tmp_path, flush_ms=1) as first, open_shared(tmp_path, flush_ms=2) as second:
-        second.tend()
-        assert stored_flush_ms() == "(several)"
-        first.close()
-        second.tend()
-        assert stored_flush_ms() == "2"
+def test_member_with_the_options_of_the_first_is_warned_of_a_second(tmp_path, caplog):
+    with open_shared(tmp_path, flush_ms=1), open_shared(tmp_path, flush_ms=2):
+        caplog.clear()
+        with open_shared(tmp_path, flush_ms=1):
+            assert "joining processes with other options" in caplog.text
+            assert "flush_ms=1" in caplog.text
 
 
 def test_member_that_joins_during_delete_finished_keeps_its_records(tmp_path, monkeypatch):
