@@ -31,7 +31,7 @@ from kstore.embedded.reading.truncation_watch import ChangedBatches, TruncationW
 from kstore.embedded.readonly.changes import LONGEST_PAUSE_S, changes, pauses_s
 from kstore.embedded.readonly.flushed_end import LAZY_WRITER_S, FlushedEnd, first_unflushed_offset
 from kstore.embedded.readonly.segment import OpenSegment, SegmentPaths
-from kstore.embedded.readonly.tail_warnings import TailWarnings, describe_tail
+from kstore.embedded.readonly.tail_warnings import TailWarnings, describe_tail, tail_start
 from kstore.embedded.readonly.transaction_scan import TransactionScan
 from kstore.errors import (
     ClosedError,
@@ -438,13 +438,13 @@ class ReadonlyLog(LogInFiles):
         if (shortfall := unreplayed_partition(os.path.join(root, partition_dir_name(topic_partition)))) is not None:
             raise KafkaStorageError(shortfall.reason)
         super().__init__(root, topic_partition)
-        self._tails = tails or TailWarnings(root)
+        self._tails = tails or TailWarnings()
 
     def _warn_if_tail(self) -> None:
         self._tails.check(self._path, self.topic, lambda: self._start(self._names()))
 
     def _require_head(self, since_ms: int = 0) -> None:
-        if not (start := self._tails.tail_start(self._path, self.topic, lambda: self._start(self._names()))):
+        if not (start := tail_start(self._path, lambda: self._start(self._names()))):
             return
         # A local record that is too old shows that the wanted time begins within the tail.
         if since_ms <= 0 or self._find(0) == self._find(since_ms):

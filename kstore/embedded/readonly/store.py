@@ -29,7 +29,7 @@ class ReadonlyStore(Closable):
         self._root = os.path.realpath(path)  # The program may change its working directory, or a link in the path.
         self._logs: WeakSet[ReadonlyLog] = WeakSet()
         self._is_closed = False
-        self._tails = TailWarnings(self._root)
+        self._tails = TailWarnings()
         self._absent = AbsentPartitions(self._root)
         os.listdir(path)
         refuse_partition(path)

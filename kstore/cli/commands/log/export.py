@@ -126,7 +126,7 @@ def choose_format(given: str | None, output: str | None) -> str:
 
 
 def find_logs(path: str, topic: str | None, numbers: list[int] | None) -> list[ReadonlyLog]:
-    tails = TailWarnings(path)
+    tails = TailWarnings()
     logs = [open_readonly(path)] if has_segments(path) else [ReadonlyLog(path, at, tails) for at in partitions_in(path)]
     topics, absent = sorted({log.topic for log in logs}), AbsentPartitions(path)
     if not topics:
