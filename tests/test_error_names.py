@@ -1,6 +1,5 @@
 """Every error that kstore may send has the name that Kafka gives it."""
 
-import pickle
 from inspect import getmembers, isclass
 
 import pytest
@@ -28,7 +27,3 @@ def test_names() -> None:
 @pytest.mark.parametrize("name", ["DUPLICATE_SEQUENCE_NUMBER", "UNKNOWN_PRODUCER_ID", "THROTTLING_QUOTA_EXCEEDED"])
 def test_errors_that_only_other_brokers_and_faults_send_keep_their_code(name: str) -> None:
     assert error_of(ERROR_CODES[name], "").code == ERROR_CODES[name]
-
-
-def test_error_that_release_0_6_has_pickled_loads() -> None:
-    assert pickle.loads(b"ckstore.errors.broker\nNotControllerError\n.") is errors.NotControllerError

@@ -28,8 +28,8 @@ OTHER_VERSIONS = "different-versions"
 OUT_OF_TOUCH = (ProblemKind.NO_ZOOKEEPER, ProblemKind.NO_CONTROLLER, ProblemKind.NO_CONTACT)
 CUT_OFF = "Cut off"
 MAX_CLOCK_DIFFERENCE_S = 60
-# The versions of brokers that do not report one.
-OLDER_KSTORE, KAFKA = "0.5.0 or older", "Kafka or old kstore"
+# The version of a broker that does not report one.
+KAFKA = "Kafka"
 NO_STORE = "no remote storage"
 
 # The reasons why the problems of a broker are unknown.
@@ -258,8 +258,8 @@ class Problems(NamedTuple):
 
     @property
     def older_brokers(self) -> set[int]:
-        """The brokers that run Kafka, or kstore up to 0.5.0."""
-        return {broker for broker, version in self.versions.items() if version in (OLDER_KSTORE, KAFKA)}
+        """The brokers that run Kafka."""
+        return {broker for broker, version in self.versions.items() if version == KAFKA}
 
     @property
     def has_unreadable_records(self) -> bool:
@@ -353,7 +353,7 @@ def read_problems(survey: Survey) -> Problems:
             unknown[broker] = DENIED if is_denied else NOT_REPORTED
     rows = [_row(problem, broker) for broker in sorted(reported) for problem in responses[broker].problems]
     rows += _shared_addresses(survey)
-    versions = {broker: responses[broker].release or OLDER_KSTORE for broker in reported}
+    versions = {broker: responses[broker].release or KAFKA for broker in reported}
     versions |= {broker: KAFKA for broker, reason in unknown.items() if reason == NOT_REPORTED}
     stores = {broker: responses[broker].store_address or NO_STORE for broker in versions.keys() & responses.keys()}
     archives = {(each.topic, each.partition): each for broker in reported for each in responses[broker].archives}

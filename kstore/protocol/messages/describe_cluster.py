@@ -4,8 +4,8 @@ KIP-1073).
 The tags from 10000 on are kstore's own, and Kafka ignores them. A broker lists its problems only for a client that asks
 (`server/responses/problems.py`). `problems_status` is an error code, or -1 if it does not know the question.
 `time_ms` is the broker's wall clock, and is sent to the same clients. `release` is the version of kstore. It comes
-with the problems, from brokers newer than 0.5.0. So do the address of the broker's remote storage, and the sizes of the
-tiered partitions that it leads. In those, -1 means unknown; release 0.6 lacks the tagged fields.
+with the problems. So do the address of the broker's remote storage, and the sizes of the tiered partitions that it
+leads. In those, -1 means unknown.
 """
 
 from kstore.protocol.api_keys import Api

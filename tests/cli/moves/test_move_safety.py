@@ -172,11 +172,11 @@ def test_wrong_address_is_refused(ask, cluster, monkeypatch, leads_elsewhere):
     assert_refused(ask, "broker 3 cannot be reached", str(port), "advertised.listeners")
 
 
-def test_move_that_stops_the_writes_of_an_older_leader_is_refused(ask, monkeypatch):
+def test_move_that_stops_the_writes_of_a_kafka_leader_is_refused(ask, monkeypatch):
     ask("topics alter orders -c min.insync.replicas=3")
     assert ask(REASSIGN).status == 0
     monkeypatch.setattr(describe_cluster, "__version__", "")
-    assert_refused(ask, "(0.5.0 or older) would refuse writes to orders", "-c min.insync.replicas=2")
+    assert_refused(ask, "(Kafka) would refuse writes to orders", "-c min.insync.replicas=2")
 
 
 def test_different_versions_are_only_a_warning(ask, monkeypatch):
