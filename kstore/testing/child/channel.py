@@ -51,7 +51,7 @@ class Channel:
         return loads(memoryview(data)[LENGTH_BYTES:])
 
     def let_greenlets_run(self) -> None:
-        """Under gevent or eventlet, waits for the next message in their event loop."""
+        """Under gevent, waits for the next message in its event loop."""
         if is_monkey_patched():
             import selectors
 
