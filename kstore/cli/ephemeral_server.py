@@ -13,10 +13,9 @@ from kstore.server.config.properties_file import parse_overrides
 from kstore.server.descriptors import raise_descriptor_limit
 from kstore.server.main import open_standard_streams, overrides_of, port_of
 from kstore.server.metrics.log_lines import configure_logging
-from kstore.testing.control_api import Commands
 from kstore.testing.ephemeral import Ephemeral, EphemeralBroker, EphemeralCluster
 from kstore.testing.settings import LOOPBACK
-from kstore.testing.web.json_server import JsonServer
+from kstore.testing.web.listener import listen, url_of
 
 # The parent is polled, because PR_SET_PDEATHSIG already fires when the parent's thread ends, as in Java and Go.
 CHECK_INTERVAL_S = 0.1
@@ -37,14 +36,20 @@ def run_ephemeral(options: argparse.Namespace, parent_pid: int) -> int:
         signal.signal(signal.SIGHUP, signal.SIG_IGN)  # the end of the parent's terminal sends it
     try:
         with contextlib.closing(_open(options)) as brokers:
-            commands = Commands(brokers, _FirstTopics(brokers, options).reset)
-            with JsonServer("the control API", options.control_port or 0, commands.respond) as control:
+            topics = _FirstTopics(brokers, options)
+            with listen("the control API", options.control_port or 0) as listener:
                 addresses = {"bootstrap_servers": brokers.bootstrap_servers, "brokers": brokers.brokers}
-                print(json.dumps({**addresses, "control_url": control.url, "pid": os.getpid()}), flush=True)
-                control.timeout = CHECK_INTERVAL_S
-                while not signals and (options.outlive_parent or os.getppid() == parent_pid):
-                    control.handle_request()
-                commands.lock.acquire()  # waits for a running call, and lets no other begin
+                print(json.dumps({**addresses, "control_url": url_of(listener), "pid": os.getpid()}), flush=True)
+                # Imported only now, so that the parent does not wait for werkzeug.
+                from kstore.testing.control_api import Commands
+                from kstore.testing.web.json_server import json_server
+
+                commands = Commands(brokers, topics.reset)
+                with json_server(listener, commands.respond) as control:
+                    control.timeout = CHECK_INTERVAL_S
+                    while not signals and (options.outlive_parent or os.getppid() == parent_pid):
+                        control.handle_request()
+                    commands.lock.acquire()  # waits for a running call, and lets no other begin
     except (KstoreError, ValueError, OSError) as error:
         print(f"kstore-server: {error}", file=sys.stderr)
         return 1 if isinstance(error, OSError) else 2

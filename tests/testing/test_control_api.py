@@ -18,6 +18,7 @@ from tests.testing.helpers import RawClient, member, new_producer, send, values
 
 COMMAND = [str(Path(sys.executable).with_name("kstore-server")), "--ephemeral", "--port", "0"]
 CHUNKED = {"Transfer-Encoding": "chunked"}
+LARGE_CHUNK = "10001\r\n" + "{}".ljust(0x10001) + "\r\n0\r\n\r\n"
 
 
 @pytest.fixture(scope="module")
@@ -73,10 +74,10 @@ def test_faults_time_snapshots_and_the_address(server):
         ("POST /reset", None, {"Content-Length": "99999999"}, 400, "at most 65536"),
         ("POST /reset", None, {"Origin": "http://localhost"}, 403, "Origin"),
         ("POST /reset", None, {"Host": "other.invalid"}, 403, "Host"),
-        ("POST /reset", "2;a=b\r\n[]\r\n0\r\nA: b\r\n\r\n", CHUNKED, 400, "not a JSON object"),
-        ("POST /reset", "1\r\n{\r\n10000\r\n", CHUNKED, 400, "at most 65536"),
-        ("POST /reset", "-1\r\n", CHUNKED, 400, "does not begin with its size"),
-        ("POST /reset", "1\r\n{}\r\n", CHUNKED, 400, "does not end after its size"),
+        ("POST /reset", "2\r\n[]\r\n0\r\n\r\n", CHUNKED, 400, "not a JSON object"),
+        pytest.param("POST /reset", LARGE_CHUNK, CHUNKED, 400, "at most 65536", id="large-chunk"),
+        ("POST /reset", "-1\r\n", CHUNKED, 400, "its chunks are invalid"),
+        ("POST /reset", "1\r\n{}\r\n", CHUNKED, 400, "its chunks are invalid"),
         ("POST /reset", None, {"Transfer-Encoding": "gzip"}, 400, "not chunked"),
         ("POST /faults/delay", "{}", {}, 400, "'seconds'"),
         ("POST /faults/delay", '{"seconds": 1, "partition": "0"}', {}, 400, 'partition: "0" is not of type int'),

@@ -1,1 +1,1 @@
-"""HTTP on loopback for the programs under test. In dependency order: request_body, json_server, token_issuer."""
+"""HTTP on loopback for the programs under test. In dependency order: listener, json_server, token_issuer."""

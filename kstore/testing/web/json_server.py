@@ -4,75 +4,81 @@ Requests of web pages are refused, because a browser on the same machine reaches
 """
 
 import json
-import socketserver
-import sys
+import socket
 from collections.abc import Callable, Mapping
-from email.message import Message
 from http import HTTPStatus
-from http.server import BaseHTTPRequestHandler
-from typing import Any, NamedTuple
+from typing import NamedTuple
 from urllib.parse import urlsplit
 
+from werkzeug import Request, Response
+from werkzeug.datastructures import Headers
+from werkzeug.exceptions import ClientDisconnected, RequestEntityTooLarge
+from werkzeug.serving import BaseWSGIServer, WSGIRequestHandler, make_server
+
 from kstore.testing.settings import LOOPBACK
-from kstore.testing.web.request_body import read_body
+
+MAX_BODY_BYTES = 64 * 1024
+TOO_LARGE = f"a body may have at most {MAX_BODY_BYTES} bytes"
 
 JsonResponse = tuple[HTTPStatus, Mapping[str, object]]
 
 
 class HttpRequest(NamedTuple):
     route: str  # such as "POST /reset"
-    headers: Message
+    headers: Headers
     body: bytes
 
 
-class JsonServer(socketserver.ThreadingTCPServer):
-    """Not an HTTPServer, because that looks up the name of the host, which may take seconds."""
-
-    allow_reuse_address = True
-    daemon_threads = True
-
-    def __init__(self, name: str, port: int, respond: Callable[[HttpRequest], JsonResponse]) -> None:
-        """A ValueError of `respond` becomes status 400. Raises OSError."""
-        try:
-            super().__init__((LOOPBACK, port), _Handler)
-        except (OSError, OverflowError) as error:
-            raise OSError(f"{name} cannot listen on {LOOPBACK}:{port}: {error}") from None
-        self.respond = respond
-        self.url = f"http://{LOOPBACK}:{self.server_address[1]}"
-
-    def handle_error(self, request: Any, client_address: object) -> None:
-        """Prints no traceback for a client that has left."""
-        if not isinstance(sys.exception(), OSError):
-            super().handle_error(request, client_address)
+Responder = Callable[[HttpRequest], JsonResponse]
 
 
-class _Handler(BaseHTTPRequestHandler):
-    server: JsonServer
+def json_server(listener: socket.socket, respond: Responder) -> BaseWSGIServer:
+    """A server on a copy of `listener`. A ValueError of `respond` becomes status 400.
+
+    A server that bound its own socket would look up the name of the host, which may take seconds.
+    """
+
+    @Request.application
+    def application(request: Request) -> Response:
+        status, content = _execute(request, respond)
+        return Response(json.dumps(content) + "\n", status, content_type="application/json")
+
+    return make_server(LOOPBACK, 0, application, threaded=True, request_handler=_Handler, fd=listener.fileno())
+
+
+def _execute(request: Request, respond: Responder) -> JsonResponse:
+    try:
+        body = _read_body(request)
+        host = urlsplit(f"//{request.headers.get('Host', LOOPBACK)}").hostname
+        if "Origin" in request.headers or host not in (LOOPBACK, "localhost"):
+            return HTTPStatus.FORBIDDEN, {"error": "requests with an Origin or for another Host are refused"}
+        return respond(HttpRequest(f"{request.method} {request.environ['RAW_URI']}", request.headers, body))
+    except ValueError as error:
+        return HTTPStatus.BAD_REQUEST, {"error": str(error)}
+
+
+def _read_body(request: Request) -> bytes:
+    """Raises ValueError where werkzeug would return only a part of the body."""
+    if (encoding := request.headers.get("Transfer-Encoding", "chunked")).strip().lower() != "chunked":
+        raise ValueError(f"the Transfer-Encoding is {encoding!r}, not chunked")
+    request.max_content_length = MAX_BODY_BYTES + 1
+    try:
+        body = request.get_data()
+    except RequestEntityTooLarge:
+        raise ValueError(TOO_LARGE) from None
+    except ClientDisconnected:
+        raise ValueError("the body is incomplete, or its chunks are invalid") from None
+    if len(body) > MAX_BODY_BYTES:
+        raise ValueError(TOO_LARGE)
+    return body
+
+
+class _Handler(WSGIRequestHandler):
     timeout = 10
-    # With 1.0, a client that sends "Expect: 100-continue" before its chunks would wait in vain.
-    protocol_version = "HTTP/1.1"
 
-    def do_GET(self) -> None:
-        status, content = self._execute()
-        body = json.dumps(content).encode() + b"\n"
-        self.send_response(status)
-        self.send_header("Content-Type", "application/json")
-        self.send_header("Content-Length", str(len(body)))
-        self.send_header("Connection", "close")
-        self.end_headers()
-        self.wfile.write(body)
+    def handle_expect_100(self) -> bool:
+        """Sends nothing, because werkzeug sends "100 Continue" too."""
+        return True
 
-    do_POST = do_GET
-
-    def _execute(self) -> JsonResponse:
-        try:
-            body = read_body(self.headers, self.rfile)
-            host = urlsplit(f"//{self.headers.get('Host', LOOPBACK)}").hostname
-            if "Origin" in self.headers or host not in (LOOPBACK, "localhost"):
-                return HTTPStatus.FORBIDDEN, {"error": "requests with an Origin or for another Host are refused"}
-            return self.server.respond(HttpRequest(f"{self.command} {self.path}", self.headers, body))
-        except ValueError as error:
-            return HTTPStatus.BAD_REQUEST, {"error": str(error)}
-
-    def log_message(self, format: str, *args: object) -> None:
+    def log(self, type: str, message: str, *args: object) -> None:
         """Logs nothing, because the caller gets each error."""

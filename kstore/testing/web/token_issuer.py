@@ -16,7 +16,8 @@ from kstore.server.config.oauth.classes import SIGNED_HANDLER
 from kstore.server.config.oauth.token_rules import HANDLER, JWKS_URL
 from kstore.testing.child.threads import start_thread
 from kstore.testing.settings import LOOPBACK
-from kstore.testing.web.json_server import HttpRequest, JsonResponse, JsonServer
+from kstore.testing.web.json_server import HttpRequest, JsonResponse, json_server
+from kstore.testing.web.listener import listen, url_of
 
 try:
     import jwt
@@ -50,8 +51,9 @@ class TokenIssuer:
         """The secret that a client must send to get a token."""
         self._keys: list[_Key] = []
         self.rotate_key()
-        self._server = JsonServer("the token issuer", 0, self._respond)
-        self.url = self._server.url
+        with listen("the token issuer", 0) as listener:
+            self._server = json_server(listener, self._respond)
+        self.url = url_of(self._server.socket)
         """The base URL of the issuer, which brokers expect as the issuer of a token."""
         self.token_url = f"{self.url}/token"
         """The URL at which clients request tokens."""
