@@ -19,12 +19,11 @@ from pathlib import Path
 from typing import BinaryIO
 
 from kstore._native.batches.record import Record
-from kstore._native.system import calls
 from kstore.cli.exports.model import EDIT_HINT, RECORDS_FILE, Export, SavedRecords
 from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.cli.terminal.replacing import PRIVATE, install, writing_temporary
 from kstore.cli.values.json_lines import export_line
 from kstore.cli.values.json_records import DECODER, naming_errors, record_to_send
-from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.model import LONG_MAX
 from kstore.text_file import decode_text, read_lines
 
@@ -165,17 +164,13 @@ class ExportDirectory:
     @contextmanager
     def _writing(self) -> Iterator[BinaryIO]:
         try:
-            (path := self.path / TEMPORARY_FILE).unlink(missing_ok=True)
-            with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+            with writing_temporary(str(self.path / TEMPORARY_FILE), PRIVATE) as file:
                 yield file
-                file.flush()
-                calls.sync(file.fileno())
         except OSError as error:
             raise CommandError(f"cannot write to {self.path}: {error.strerror}") from None
 
     def _install(self, name: str) -> None:
-        os.replace(self.path / TEMPORARY_FILE, self.path / name)
-        fsync_directory(str(self.path))
+        install(str(self.path / TEMPORARY_FILE), str(self.path / name))
 
 
 def _records_file(topic: str, digest: str) -> str:

@@ -8,6 +8,7 @@ from typing import BinaryIO
 
 from kstore._native.storage.new_files import Rights, set_rights
 from kstore._native.system import calls
+from kstore.log.storage.checkpoint_file import fsync_directory
 
 PRIVATE, CLOSED_TO_OTHERS = 0o600, 0o660
 
@@ -34,20 +35,33 @@ def replacing(path: str, new_mode: int = CLOSED_TO_OTHERS) -> Iterator[BinaryIO]
 @contextmanager
 def _staged(temporary: str, target: str, new_mode: int) -> Iterator[BinaryIO]:
     has_old_file = os.path.exists(target)
-    mode = PRIVATE if has_old_file else new_mode
     try:
-        with suppress(FileNotFoundError):
-            os.unlink(temporary)  # In a container, a killed run may have had the same process id.
-        with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as out:
+        with writing_temporary(temporary, PRIVATE if has_old_file else new_mode) as out:
             if has_old_file:
                 _copy_permissions(target, out.fileno())
             yield out
-            out.flush()
-            calls.sync(out.fileno())
-        os.replace(temporary, target)
+        install(temporary, target)
     finally:
         with suppress(OSError):
             os.unlink(temporary)
+
+
+@contextmanager
+def writing_temporary(temporary: str, mode: int) -> Iterator[BinaryIO]:
+    """The first step of a replacement: a new file, whose content is on the disk at the end of the block."""
+    with suppress(FileNotFoundError):
+        os.unlink(temporary)  # A killed run may have left it.
+    with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as out:
+        yield out
+        out.flush()
+        calls.sync(out.fileno())
+
+
+def install(temporary: str, target: str) -> None:
+    """The second step: renames the file within its directory, so that the new name survives a power cut."""
+    os.replace(temporary, target)
+    with suppress(PermissionError):  # A directory that this user may write but not read cannot be synced.
+        fsync_directory(os.path.dirname(target) or ".")
 
 
 def _copy_permissions(source: str, descriptor: int) -> None:
