@@ -4,15 +4,10 @@
 """
 
 import sys
+from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 from operator import index
-from typing import TYPE_CHECKING, TypeAlias, cast
-
-if TYPE_CHECKING:
-    from datetime import UTC, datetime
-    from datetime import timedelta as timedelta
-else:  # In Python 3.11, `datetime` first defines these classes in Python, which takes over a millisecond.
-    from _datetime import UTC, datetime, timedelta
+from typing import TypeAlias, cast
 
 Time: TypeAlias = int | datetime
 """A point in time: milliseconds since the Unix epoch, or a datetime. A datetime without a time zone is local time,

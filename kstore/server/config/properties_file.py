@@ -6,8 +6,6 @@ wins. A file with a byte-order mark is read as UTF-8.
 
 import io
 import re
-import sys
-from types import ModuleType
 from typing import NamedTuple
 
 from kstore.errors import ConfigError
@@ -25,17 +23,18 @@ class Property(NamedTuple):
 
 def read_properties(path: str, encoding: str = "latin-1") -> list[Property]:
     """The keys and values of the file at `path`, in order. Raises ConfigError."""
-    # Imported here, because a start without a configuration file does not need it.
+    # Imported here, because a start without a configuration file does not need them.
+    import javaproperties
+
     from kstore.text_file import EncodingError, decode_text
 
-    reading = _javaproperties_reading()
     properties: list[Property] = []
     line = 1
     try:
         with open(path, "rb") as file:
             text = decode_text(file.read(), encoding)
-        for entry in reading.parse(io.StringIO(text, newline="")):
-            if isinstance(entry, reading.KeyValue):
+        for entry in javaproperties.parse(io.StringIO(text, newline="")):
+            if isinstance(entry, javaproperties.KeyValue):
                 properties.append(Property(entry.key, entry.value, f"{path}:{line}"))
             # A continued line, and the comments between, count as they stand in the file.
             # Count bytes, because str.splitlines also splits at 0x85, which is a part of many characters in UTF-8.
@@ -44,7 +43,7 @@ def read_properties(path: str, encoding: str = "latin-1") -> list[Property]:
         raise ConfigError(f"{path}: cannot be read: {error.strerror}") from error
     except EncodingError as error:
         raise ConfigError(f"{path}: {error}") from error
-    except reading.InvalidUEscapeError as error:
+    except javaproperties.InvalidUEscapeError as error:
         raise ConfigError(f"{path}:{line}: {error}") from error
     return properties
 
@@ -64,29 +63,10 @@ def unescaped(entry: Property) -> Property:
     """Joins the continued lines of a value and replaces its escapes, as in a file. Raises ConfigError."""
     if "\\" not in entry.value:
         return entry
-    reading = _javaproperties_reading()
+    import javaproperties
+
     joined = re.sub(r"(\\\\)|\\(?:\r?\n[ \t]*|\Z)", r"\1", entry.value)
     try:
-        return entry._replace(value=reading.unescape(joined))
-    except reading.InvalidUEscapeError:
+        return entry._replace(value=javaproperties.unescape(joined))
+    except javaproperties.InvalidUEscapeError:
         raise ConfigError(rf"{entry.origin}: has \u without four hex digits; a backslash is written as \\") from None
-
-
-def _javaproperties_reading() -> ModuleType:
-    """Imports the reader of javaproperties without the package's `__init__`.
-
-    That one imports urllib and ssl for XML files, which would add 30 ms to the start.
-    """
-    from importlib import import_module
-    from importlib.util import find_spec, module_from_spec
-
-    if "javaproperties" in sys.modules:
-        return import_module("javaproperties.reading")
-    spec = find_spec("javaproperties")
-    assert spec is not None, "javaproperties is installed with kstore"
-    sys.modules["javaproperties"] = module_from_spec(spec)
-    try:
-        return import_module("javaproperties.reading")
-    finally:
-        # Remove the stub of the package, so that a later import loads all of it.
-        del sys.modules["javaproperties"]

@@ -2,7 +2,6 @@
 
 import re
 import socket
-import sys
 from collections.abc import Callable
 from pathlib import Path
 
@@ -325,14 +324,6 @@ def test_ipv6_addresses_are_read_and_written() -> None:
     config = ServerConfig.from_arguments("/d", 1, host="::1")
     assert config.listeners == (Endpoint("PLAINTEXT", "::1", 1),)
     assert str(config.listeners[0]) == "PLAINTEXT://[::1]:1"
-
-
-def test_reading_a_file_leaves_the_properties_package_whole(tmp_path: Path) -> None:
-    ServerConfig.from_file(write(tmp_path, ""))
-    sys.modules.pop("javaproperties", None)
-    import javaproperties
-
-    assert javaproperties.loads("a=1") == {"a": "1"}
 
 
 def test_cluster_keys_are_reported_as_unused_on_a_single_broker(tmp_path: Path) -> None:
