@@ -12,6 +12,7 @@ from contextlib import closing, suppress
 from functools import partial
 from importlib import import_module
 
+from kstore._native.batches.batch import use_crc32c_package
 from kstore._native.compression_types import GZIP, LZ4, SNAPPY, ZSTD
 from kstore.protocol.messages import schema
 from kstore.server.context import Context
@@ -107,6 +108,7 @@ def _steps(context: Context) -> Iterator[Callable[[], object]]:
         yield partial(_load_messages, api_key)
     for codec in (GZIP, SNAPPY, LZ4, ZSTD):
         yield partial(_use_codec, codec)
+    yield use_crc32c_package
 
 
 def _modules(context: Context) -> list[str]:

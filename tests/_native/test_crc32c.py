@@ -7,8 +7,7 @@ from typing import Any
 
 import pytest
 from cffi import FFI
-
-from kstore._native.checksum import crc32c
+from crc32c import crc32c
 
 SOURCE = Path(__file__).resolve().parents[2] / "src" / "ks_crc32c.c"
 DATA = random.Random(1).randbytes(70_000)

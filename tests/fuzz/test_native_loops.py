@@ -6,17 +6,15 @@ from pathlib import Path
 from unittest.mock import MagicMock
 
 import pytest
-from prometheus_client.utils import floatToGoString
 
 from kstore._native.checks.sound_part import sound_part
-from kstore._native.groups.offsets import commit_results, new_entries, offsets_to_commit
+from kstore._native.groups.offsets import OffsetAndMetadata, commit_results, new_entries, offsets_to_commit
 from kstore._native.log.replay import SegmentRecovery, replay_producers
 from kstore._native.log.segment import SegmentCore
 from kstore._native.requests.list_offsets import find_ends, repeated_partitions
-from kstore._native.sample_lines import SampleLines
 from kstore._native.storage.file_records import FileRecords
 from kstore.coordinator.group.offsets import GroupOffsets
-from kstore.coordinator.group.records import OffsetAndMetadata, offset_records, read_key, read_offset_value
+from kstore.coordinator.group.records import offset_records, read_key, read_offset_value
 from kstore.coordinator.group.topics import Topic, Topics
 from kstore.errors import InvalidRequestError, KafkaError
 from kstore.log.producers.producer_state import ProducerState
@@ -133,16 +131,6 @@ def fetches(_path):
     return Target(request(OffsetFetchRequest.api_key, 7).seeds, parse, (InvalidRequestError,))
 
 
-def sample_lines(_path):
-    def parse(data):
-        lines, labels = SampleLines("g", floatToGoString, 1 << 20), data[8:].decode(errors="replace")
-        value = int.from_bytes(data[:8], signed=True) >> len(data) % 64
-        lines.add(labels, value)
-        assert b"".join(lines.parts()) == f"g{labels} {floatToGoString(value)}\n".encode()
-
-    return Target([(10**power).to_bytes(8) + b'{a="b"}' * power for power in range(19)], parse, ())
-
-
 def list_offsets(_path):
     def parse(data):
         topics = ListOffsetsRequest.decode(data, 0, len(data), 7).topics
@@ -155,7 +143,7 @@ def list_offsets(_path):
 
 
 @pytest.mark.timeout(3600)
-@pytest.mark.parametrize("target", [last_records, recovery, commits, fetches, sample_lines, list_offsets])
+@pytest.mark.parametrize("target", [last_records, recovery, commits, fetches, list_offsets])
 def test_mutated_input_is_refused_or_read(target):
     with tempfile.TemporaryDirectory(prefix="kstore-fuzz-", dir="/dev/shm") as path:
         assert attack(target(Path(path)), target.__name__, RUNS) > 0

@@ -12,7 +12,6 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from cpython.pycapsule cimport PyCapsule_New
 from libc.stdint cimport INT64_MIN, int16_t, int32_t, int64_t, uint8_t, uint32_t
 
-from kstore._native.checksum import crc32c as _crc32c
 from kstore._native.batches.record import parse_control_record
 from kstore.errors import CorruptRecordError, InvalidRecordError, UnsupportedForMessageFormatError
 from kstore.late_imports import load
@@ -96,14 +95,30 @@ cdef class _Window:
         PyBuffer_FillInfo(view, self, <void *> self.data, self.size, 1, flags)
 
 
+cdef object _package_crc32c = None
+
+
+def use_crc32c_package():
+    """Lets the package crc32c compute the checksums of large data from now on, which is faster on arm64.
+
+    Until then the C core computes all of them, so that no program waits for this import at startup.
+    """
+    global _package_crc32c
+    from crc32c import crc32c
+    _package_crc32c = crc32c
+
+
 cdef uint32_t crc32c_of(const uint8_t *data, Py_ssize_t size, uint32_t before=0) except? 0:
     """The CRC32C of `data`. `before` is the CRC of the preceding bytes, if there are any."""
-    if size < KS_CRC_PACKAGE_SIZE:
-        return ks_crc32c(before, data, size)
+    if size < KS_CRC_PACKAGE_SIZE or _package_crc32c is None:
+        if size < CRC_GIL_RELEASE_SIZE:
+            return ks_crc32c(before, data, size)
+        with nogil:
+            return ks_crc32c(before, data, size)
     cdef _Window window = _Window.__new__(_Window)
     window.data = data
     window.size = size
-    return _crc32c(window, before, size >= CRC_GIL_RELEASE_SIZE)
+    return _package_crc32c(window, before, size >= CRC_GIL_RELEASE_SIZE)
 
 
 cdef bint has_valid_crc(const uint8_t *batch, Py_ssize_t size) except -1:

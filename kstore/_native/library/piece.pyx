@@ -34,16 +34,6 @@ from kstore._native.libkstore cimport (
 
 from kstore.errors import CorruptRecordError, KafkaError
 
-cdef extern from *:
-    """
-    #if defined(__x86_64__)
-    enum { IS_OWN_CRC_FAST = 1 };
-    #else
-    enum { IS_OWN_CRC_FAST = 0 };
-    #endif
-    """
-    enum: IS_OWN_CRC_FAST  # True if ks_crc32c is as fast as the package crc32c, even for large batches.
-
 
 cdef Piece new_piece(bytes buffer, int64_t offset, int64_t until):
     cdef Piece piece = Piece.__new__(Piece)
@@ -78,7 +68,7 @@ def has_transaction(bytes buffer not None):
 
 
 cdef inline bint has_own_crc(const uint8_t *batch, int64_t size) noexcept nogil:
-    """As `has_valid_crc`, but without the package crc32c, which needs the GIL."""
+    """As `has_valid_crc`, but it neither needs nor releases the GIL."""
     cdef uint32_t computed = ks_crc32c(0, batch + KS_BATCH_ATTRIBUTES, size - KS_BATCH_ATTRIBUTES)
     return computed == <uint32_t>ks_load32(batch + KS_BATCH_CRC)
 
@@ -218,11 +208,9 @@ cdef class Piece:
         return False
 
     cdef bint is_next_batch_plain(self) noexcept nogil:
-        """True if the header of the next batch says that it needs no codec, no callback and no package for its CRC."""
+        """True if the header of the next batch says that it needs no codec and no callback."""
         cdef const uint8_t *header = self.data + self.position
         if self.size - self.position < KS_BATCH_HEADER_SIZE or self.on_batch is not None:
-            return False
-        if not IS_OWN_CRC_FAST and ks_batch_size(header, self.size - self.position) >= KS_CRC_PACKAGE_SIZE:
             return False
         cdef int attributes = ks_load16(header + KS_BATCH_ATTRIBUTES)
         if attributes & KS_TRANSACTIONAL and (self.ends_at_transaction or self.is_visible is not None):

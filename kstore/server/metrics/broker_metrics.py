@@ -15,6 +15,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 
 from kstore import __version__
 from kstore._native.durations import Durations
+from kstore._native.requests.traffic import TopicTraffic
 from kstore.protocol.api_keys import api_name
 from kstore.server.context import Context
 from kstore.server.filling_disks import filling_disks
@@ -29,7 +30,6 @@ from kstore.server.metrics.stall_metrics import stall_metrics
 from kstore.server.metrics.transaction_metrics import partition_transactions, transaction_metrics
 from kstore.server.network.listener import Listeners
 from kstore.server.responses.problems import late_from_ms
-from kstore.server.topic_stats import TopicTraffic
 
 TRAFFIC: tuple[tuple[str, str, Callable[[TopicTraffic], int]], ...] = (
     ("messagesin", "Records that producers wrote", lambda traffic: traffic.messages_in),
@@ -50,7 +50,7 @@ def collect(context: Context, listeners: Listeners) -> Metrics:
     omitted = 0
     for metric in _families(context, listeners):
         if isinstance(metric, Series):
-            omitted += metric.lines.omitted
+            omitted += metric.omitted
         yield metric
     text = f"Samples that this page lacks, because their metric has more than {MAX_SERIES_BYTES >> 20} MiB of text"
     yield gauge("kstore_omitted_samples", text, omitted)

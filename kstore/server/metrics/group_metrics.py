@@ -53,7 +53,7 @@ def group_metrics(context: Context) -> Metrics:
             members.add(labels_of(consumergroup=group.group_id), group.member_count)
             yield from _add_offsets(context, group, offsets, lags)
             yield None
-    yield from _counts(states, offsets.lines.count)
+    yield from _counts(states, offsets.count)
     yield from (members, offsets, lags)
 
 

@@ -10,9 +10,7 @@ from typing import Literal, NamedTuple
 
 from prometheus_client.core import Metric
 from prometheus_client.registry import Collector
-from prometheus_client.utils import floatToGoString
 
-from kstore._native.sample_lines import SampleLines
 from kstore.steps import Steps
 
 # Families as they become complete. A long walk yields None, so that the event loop can pause.
@@ -22,20 +20,39 @@ Encoder = Callable[[Collector], bytes]
 END_OF_OPEN_METRICS = b"# EOF\n"
 # A family omits its samples beyond this size. It is enough for the offsets of 10,000 groups with 50 partitions each.
 MAX_SERIES_BYTES = 64 * 1024 * 1024
+# A family keeps its text in parts of about this size, so that the text is never copied as a whole.
+PART_BYTES = 64 * 1024
 
 
 class Series(Metric):
-    """A family with many samples."""
+    """A family with many samples. `count` includes the `omitted` ones, which came after MAX_SERIES_BYTES of text."""
 
     def __init__(self, name: str, text: str, kind: Literal["gauge", "counter"] = "gauge") -> None:
         super().__init__(name, text, kind)
         self.sample_name = f"{name}_total" if kind == "counter" else name
-        self.lines = SampleLines(self.sample_name, floatToGoString, MAX_SERIES_BYTES)
-        self.add = self.lines.add
+        self.count = self.omitted = 0
+        self._full_parts: list[bytes] = []
+        self._text = bytearray()
+        self._bytes_left = MAX_SERIES_BYTES
+
+    def add(self, labels: str, value: float) -> None:
+        self.count += 1
+        if self._bytes_left <= 0:
+            self.omitted += 1
+            return
+        line = f"{self.sample_name}{labels} {float(value)}\n".encode()
+        self._bytes_left -= len(line)
+        self._text += line
+        if len(self._text) >= PART_BYTES:
+            self._full_parts.append(bytes(self._text))
+            self._text.clear()
+
+    def parts(self) -> list[bytes]:
+        return [*self._full_parts, bytes(self._text)]
 
 
 def size_of_series(metrics: Iterable[Metric]) -> int:
-    return sum(len(part) for metric in metrics if isinstance(metric, Series) for part in metric.lines.parts())
+    return sum(len(part) for metric in metrics if isinstance(metric, Series) for part in metric.parts())
 
 
 def escaped(value: str) -> str:
@@ -71,6 +88,6 @@ def write_page(metrics: Iterable[Metric], encode: Encoder, names: Container[str]
             continue
         parts.append(text.removesuffix(end))
         if isinstance(metric, Series):
-            parts += metric.lines.parts()
+            parts += metric.parts()
         yield
     return [*parts, end]

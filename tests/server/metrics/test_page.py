@@ -1,11 +1,10 @@
-"""A Series has the text that prometheus_client writes for the same samples."""
+"""A Series has the samples that prometheus_client would write."""
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from prometheus_client import parser as text_parser
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.exposition import choose_encoder
-from prometheus_client.utils import floatToGoString
+from prometheus_client.openmetrics import parser as openmetrics_parser
 
 from kstore.server.metrics.page import Series, labels_of, partition_labels, write_page
 from kstore.steps import finish
@@ -24,28 +23,25 @@ def page(metrics, accept="", names=None):
     return b"".join(finish(write_page(metrics, choose_encoder(accept)[0], names)))
 
 
+def parsed(text, accept):
+    parser = openmetrics_parser if "openmetrics" in accept else text_parser
+    return list(parser.text_string_to_metric_families(text.decode()))
+
+
 @pytest.mark.parametrize("accept", FORMATS)
-def test_page_equals_that_of_prometheus_client(accept):
+def test_page_has_the_samples_of_prometheus_client(accept):
     labels = ["user", "client_id"]
     theirs = Families([GaugeMetricFamily("g", "A", labels=labels), CounterMetricFamily("c", "B", labels=labels)])
     ours = [Series("g", "A"), Series("c", "B", "counter")]
     for their_family, our_family in zip(theirs, ours, strict=True):
         for name in NAMES:
-            for value in VALUES:
-                their_family.add_metric([name, "x"], value)
-                our_family.add(labels_of(user=name, client_id="x"), value)
+            for number, value in enumerate(VALUES):
+                if value >= 0 or their_family.type == "gauge":
+                    their_family.add_metric([name, str(number)], value)
+                    our_family.add(labels_of(user=name, client_id=number), value)
     plain = GaugeMetricFamily("last", "C", value=1)
-    assert page([*ours, plain], accept) == choose_encoder(accept)[0](Families([*theirs, plain]))
-
-
-@given(
-    st.integers(-10, 2**54)
-    | st.builds(lambda digits, zeros: digits * 10**zeros, st.integers(0, 999), st.integers(0, 17))
-)
-def test_integers_are_written_as_by_prometheus_client(value):
-    series = Series("g", "A")
-    series.add("{}", value)
-    assert b"".join(series.lines.parts()) == f"g{{}} {floatToGoString(value)}\n".encode()
+    expected = choose_encoder(accept)[0](Families([*theirs, plain]))
+    assert parsed(page([*ours, plain], accept), accept) == parsed(expected, accept)
 
 
 def test_labels_of_a_partition_are_in_order():
@@ -62,9 +58,9 @@ def test_series_omits_the_samples_beyond_its_size(monkeypatch):
     series = Series("g", "Test")
     for number in range(10_000, 20_000):
         series.add(labels_of(n=number), 1)
-    lines = b"".join(series.lines.parts()).splitlines()
+    lines = b"".join(series.parts()).splitlines()
     assert lines == [b'g{n="%d"} 1.0' % number for number in range(10_000, 15_883)]
-    assert (series.lines.count, series.lines.omitted) == (10_000, 10_000 - len(lines))
+    assert (series.count, series.omitted) == (10_000, 10_000 - len(lines))
 
 
 def test_series_holds_the_offsets_of_10000_groups_with_50_partitions():
@@ -72,4 +68,4 @@ def test_series_holds_the_offsets_of_10000_groups_with_50_partitions():
     labels = labels_of(consumergroup="invoice-service-10000", partition=49, topic="customer-orders")
     for _ in range(10_000 * 50):
         series.add(labels, 123_456_789)
-    assert series.lines.omitted == 0
+    assert series.omitted == 0
