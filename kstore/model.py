@@ -13,6 +13,8 @@ JsonObject: TypeAlias = dict[str, Any]
 
 ZERO_UUID = bytes(16)
 LONG_MAX = 2**63 - 1
+# A producer's sequence numbers continue at 0 after this one.
+MAX_SEQUENCE = 2**31 - 1
 METADATA_TOPIC = "__cluster_metadata"
 
 NO_PRODUCER_ID = -1

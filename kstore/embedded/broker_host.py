@@ -20,6 +20,7 @@ from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
 from kstore._native.library.host import check_next_offset
 from kstore._native.library.lookup import Place
+from kstore._native.requests.purgatory import FetchPurgatory
 from kstore._native.signals import uninterrupted
 from kstore._native.system import calls
 from kstore.embedded.compacting import Compacting
@@ -40,7 +41,6 @@ from kstore.server.app import App
 from kstore.server.backends.standalone.topics import Topics
 from kstore.server.descriptors import raise_descriptor_limit
 from kstore.server.lazy_threads import LazyThreads
-from kstore.server.waiting.purgatory import FetchPurgatory
 
 logger = logging.getLogger(__name__)
 

@@ -11,6 +11,7 @@ from contextlib import ExitStack, suppress
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, cast, overload
 
+from kstore._native.requests.purgatory import FetchPurgatory
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
 from kstore.cluster import tiered
@@ -50,7 +51,7 @@ from kstore.server.config.server_config import ServerConfig
 from kstore.server.metadata.catalog import Decision, log_config, reconfigured_partitions
 from kstore.server.metadata.lost_logs import log_lost, lost_logs
 from kstore.server.waiting.effects import Effects
-from kstore.server.waiting.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
+from kstore.server.waiting.purgatory import DeletePurgatory, ProducePurgatory
 from kstore.times import Time
 
 if TYPE_CHECKING:

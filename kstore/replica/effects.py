@@ -3,9 +3,8 @@
 `server/waiting/effects.py` is the one place that reacts to them.
 """
 
-from kstore._native.replica.leader import HighWatermarkAdvanced as HighWatermarkAdvanced
-from kstore._native.replica.offset_effects import LowWatermarkMoved as LowWatermarkMoved
-from kstore._native.replica.offset_effects import RecordsAppended as RecordsAppended
+from kstore._native.replica.leader import HighWatermarkAdvanced
+from kstore._native.replica.offset_effects import LowWatermarkMoved, RecordsAppended
 from kstore.model import TopicPartition
 
 

@@ -20,7 +20,7 @@ from typing import NamedTuple
 from kstore._native.batches.batch import iter_batches
 from kstore._native.codec.follower_fetch import FetchedPartition
 from kstore._native.replica.fetcher import FetcherCore, FollowerSession, Need, PartitionFetchState
-from kstore._native.replica.leader import NEVER_MS
+from kstore._native.replica.leader import NEVER_MS, HighWatermarkAdvanced
 from kstore.error_names import error_codes, error_name
 from kstore.errors import (
     NONE,
@@ -39,7 +39,7 @@ from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from kstore.protocol.messages.fetch import FetchResponse
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from kstore.rate_limited_logger import RateLimitedLogger
-from kstore.replica.effects import NO_EFFECTS, Effect, HighWatermarkAdvanced
+from kstore.replica.effects import NO_EFFECTS, Effect
 from kstore.replica.one_source import CopyDroppedError, end_copy, is_copying, note_compaction, prepare_copy
 from kstore.replica.partition import Partition
 from kstore.replica.suspicions import AfterGap, FirstOfEpoch, Suspicion

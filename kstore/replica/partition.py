@@ -9,7 +9,7 @@ from collections.abc import Container
 from contextlib import AbstractContextManager, suppress
 
 from kstore._native.log.flush import Scope
-from kstore._native.replica.leader import effective_min_isr
+from kstore._native.replica.leader import HighWatermarkAdvanced, effective_min_isr
 from kstore._native.replica.partition import PartitionCore
 from kstore.errors import (
     KafkaError,
@@ -36,7 +36,6 @@ from kstore.replica.effects import (
     Effect,
     FollowingBegan,
     FollowingEnded,
-    HighWatermarkAdvanced,
     IsrProposed,
     LeadershipBegan,
     LeadershipEnded,

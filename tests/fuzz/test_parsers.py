@@ -26,14 +26,14 @@ from kstore._native.codec.follower_fetch import FOLLOWER_FETCH_VERSION, decode_f
 from kstore._native.codec.produce_fetch import decode_fetch, decode_produce
 from kstore._native.compression import compress
 from kstore._native.decompression import decompress
-from kstore._native.log.producers import BatchMetadata
+from kstore._native.groups.offsets import OffsetAndMetadata
+from kstore._native.log.producers import BatchMetadata, ProducerEntry
 from kstore.client.connection import ClientConnection
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.metadata_log.quorum_state import read_quorum_state
 from kstore.cluster.records import ImageBuilder
 from kstore.coordinator.group.classic.records import group_record
 from kstore.coordinator.group.config import GroupConfig
-from kstore.coordinator.group.records import OffsetAndMetadata
 from kstore.coordinator.group.shard import GroupShard
 from kstore.errors import (
     ConfigError,
@@ -47,7 +47,6 @@ from kstore.errors import (
 )
 from kstore.log.dirs.meta_properties import read_meta_properties
 from kstore.log.partition.leader_epoch import LeaderEpochCache
-from kstore.log.producers.producer_entry import ProducerEntry
 from kstore.log.producers.producer_snapshots import decode_snapshot, encode_snapshot
 from kstore.log.segment.transaction_index import TransactionIndex
 from kstore.log.storage.checkpoint_file import read_offsets

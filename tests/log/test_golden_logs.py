@@ -9,10 +9,10 @@ import pytest
 
 from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.record import Record
+from kstore._native.log.producers import ProducerEntry
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.partition_log import HIGH_WATERMARK, TXN_COMMITTED, PartitionLog
-from kstore.log.producers.producer_entry import ProducerEntry
 from kstore.log.producers.producer_replay import needs_snapshot
 from kstore.log.producers.producer_snapshots import decode_snapshot
 from kstore.log.segment.segment import Segment

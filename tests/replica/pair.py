@@ -7,11 +7,12 @@ from kstore._native.batches.builder import BatchBuilder
 from kstore._native.codec.follower_fetch import FOLLOWER_FETCH_VERSION, decode_fetch_response
 from kstore._native.log.flush import Scope
 from kstore._native.replica.fetcher import Need
+from kstore._native.replica.leader import HighWatermarkAdvanced
+from kstore._native.replica.offset_effects import LowWatermarkMoved
 from kstore.log.config import LogConfig
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
-from kstore.replica.effects import HighWatermarkAdvanced, LowWatermarkMoved
 from kstore.replica.fetcher import Fetcher, FetchLimits
 from kstore.replica.partition import Partition
 

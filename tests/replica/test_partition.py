@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 
 from kstore._native.batches.builder import BatchBuilder
-from kstore._native.replica.leader import FAILED_LEADER_MS, HANDOVER_MS
+from kstore._native.replica.leader import FAILED_LEADER_MS, HANDOVER_MS, HighWatermarkAdvanced
+from kstore._native.replica.offset_effects import LowWatermarkMoved, RecordsAppended
 from kstore.errors import (
     FencedLeaderEpochError,
     NotEnoughReplicasError,
@@ -25,15 +26,7 @@ from kstore.model import (
     READ_UNCOMMITTED,
     TopicPartition,
 )
-from kstore.replica.effects import (
-    HighWatermarkAdvanced,
-    LeadershipBegan,
-    LeadershipEnded,
-    LeadershipRenewed,
-    LogStartAdvanced,
-    LowWatermarkMoved,
-    RecordsAppended,
-)
+from kstore.replica.effects import LeadershipBegan, LeadershipEnded, LeadershipRenewed, LogStartAdvanced
 from kstore.replica.leader import Leader
 from kstore.replica.partition import Partition
 

@@ -16,7 +16,8 @@ from typing import Any
 from kstore._native.log.journal import BLOCK_BYTES
 from kstore._native.storage.file_records import FileRecords
 from kstore.log.file_table import JOURNAL_DIR
-from kstore.log.storage.directory import LOG_SUFFIX, TXN_INDEX_SUFFIX, DiskDirectory
+from kstore.log.storage.checkpoint_file import TXN_INDEX_SUFFIX
+from kstore.log.storage.directory import LOG_SUFFIX, DiskDirectory
 from kstore.log.storage.disk_space import DiskSpace
 from tests.durable.disk import mixed
 

@@ -11,9 +11,10 @@ from kstore.cli.inspection.groups import SHARE, read_groups
 from kstore.cli.inspection.offsets import read_bounds
 from kstore.cli.inspection.records import find_place
 from kstore.cli.terminal.errors import CommandError
-from kstore.cli.terminal.output import count_text, timestamp_text
+from kstore.cli.terminal.output import count_text
 from kstore.cli.terminal.places import END, RequestedOffset, require
 from kstore.model import JsonObject
+from kstore.times import timestamp_text
 from kstore.units import size_text, without_units
 
 BROKER_DEFAULT = -1

@@ -15,7 +15,8 @@ from kstore.log.producers.producer_snapshots import decode_snapshot
 from kstore.log.repair.without_copy import Marker
 from kstore.log.segment.damaged_range import DamagedRange
 from kstore.log.segment.transaction_index import AbortedTxn, parse_aborted
-from kstore.log.storage.directory import SNAPSHOT_SUFFIX, TXN_INDEX_SUFFIX, offset_of
+from kstore.log.storage.checkpoint_file import TXN_INDEX_SUFFIX
+from kstore.log.storage.directory import SNAPSHOT_SUFFIX, offset_of
 
 
 def lost_markers(log: StoredLog, damaged: DamagedRange, before: Iterable[RecordBatch]) -> dict[int, Marker]:

@@ -19,7 +19,7 @@ from kstore.log.segment.batch_walk import LARGE_BATCH
 from kstore.log.segment.damaged_range import DamagedRange
 from kstore.log.segment.gap_verdict import Gap, judge_stored_gap
 from kstore.log.segment.health import Place, range_of
-from kstore.log.storage.directory import TXN_INDEX_SUFFIX
+from kstore.log.storage.checkpoint_file import TXN_INDEX_SUFFIX
 from kstore.model import LONG_MAX
 
 # So many offsets on each side of a damaged range are compared with the backup. Some may be markers or gaps.

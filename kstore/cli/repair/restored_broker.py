@@ -28,13 +28,12 @@ from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, INCARNATION_FILE, META_PR
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.log.producers.producer_snapshots import CorruptSnapshotError, decode_snapshot
 from kstore.log.segment.gap_verdict import stored_facts
-from kstore.log.storage.checkpoint_file import fsync_directory
+from kstore.log.storage.checkpoint_file import TXN_INDEX_SUFFIX, fsync_directory
 from kstore.log.storage.directory import (
     DELETE_DIR_SUFFIX,
     FUTURE_DIR_SUFFIX,
     SNAPSHOT_SUFFIX,
     STRAY_DIR_SUFFIX,
-    TXN_INDEX_SUFFIX,
     delete_dir_name,
     offset_of,
     parse_partition_dir_name,

@@ -20,13 +20,13 @@ from kstore.log.repair.new_indexes import create_indexes, sound_headers
 from kstore.log.segment.damaged_end import free_name
 from kstore.log.segment.damaged_range import DamagedRange
 from kstore.log.segment.transaction_index import ENTRY, VERSION
+from kstore.log.storage.checkpoint_file import TXN_INDEX_SUFFIX
 from kstore.log.storage.directory import (
     CLEANED_SUFFIX,
     INDEX_SUFFIXES,
     LOG_SUFFIX,
     OFFSET_INDEX_SUFFIX,
     TIME_INDEX_SUFFIX,
-    TXN_INDEX_SUFFIX,
     DiskDirectory,
     file_name,
 )

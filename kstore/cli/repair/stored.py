@@ -28,10 +28,9 @@ from kstore.log.segment.damaged_range import DamagedRange
 from kstore.log.segment.end_verdict import Writer
 from kstore.log.segment.health import ScanResult
 from kstore.log.segment.transaction_index import parse_aborted
-from kstore.log.storage.checkpoint_file import CorruptCheckpointError
+from kstore.log.storage.checkpoint_file import TXN_INDEX_SUFFIX, CorruptCheckpointError
 from kstore.log.storage.directory import (
     LOG_SUFFIX,
-    TXN_INDEX_SUFFIX,
     DiskDirectory,
     file_name,
     offset_of,

@@ -11,8 +11,6 @@ import sys
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, TextIO
 
-from kstore.times import timestamp_text as timestamp_text
-
 Row = Mapping[str, Any]
 
 # Compact JSON: without spaces after separators, the dump of a large segment is a tenth smaller.

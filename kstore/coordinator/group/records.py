@@ -10,8 +10,7 @@ from typing import NamedTuple
 
 from kstore._native.codec.wire import Program, encode_versioned
 from kstore._native.groups.offset_records import encode_offsets
-from kstore._native.groups.offsets import Entry
-from kstore._native.groups.offsets import OffsetAndMetadata as OffsetAndMetadata
+from kstore._native.groups.offsets import Entry, OffsetAndMetadata
 from kstore._native.groups.tables import encode_key
 from kstore.coordinator.writes import Record
 from kstore.errors import CorruptRecordError, InvalidRequestError, UnsupportedVersionError

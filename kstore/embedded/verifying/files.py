@@ -26,6 +26,7 @@ from kstore.log.file_table import (
 )
 from kstore.log.segment.transaction_index import ENTRY as TXN_ENTRY
 from kstore.log.segment.transaction_index import AbortedTxn
+from kstore.log.storage.checkpoint_file import TXN_INDEX_SUFFIX
 from kstore.log.storage.directory import (
     CLEANED_SUFFIX,
     DAMAGED_SUFFIX,
@@ -35,7 +36,6 @@ from kstore.log.storage.directory import (
     SNAPSHOT_SUFFIX,
     SWAP_SUFFIX,
     TIME_INDEX_SUFFIX,
-    TXN_INDEX_SUFFIX,
     offset_of,
     parse_partition_dir_name,
 )

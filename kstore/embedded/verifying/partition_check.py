@@ -10,6 +10,7 @@ from functools import partial
 from itertools import pairwise, zip_longest
 from typing import TypeVar
 
+from kstore._native.log.producers import ProducerEntry
 from kstore.embedded.verifying.files import (
     KRAFT_SNAPSHOT,
     LEADER_EPOCHS,
@@ -32,7 +33,6 @@ from kstore.log.checks.aborts import index_faults
 from kstore.log.checks.epochs import epoch_at
 from kstore.log.file_table import INCARNATION_FILE, PARTITION_METADATA, Location, names_in
 from kstore.log.partition.leader_epoch import EpochEntry
-from kstore.log.producers.producer_entry import ProducerEntry
 from kstore.log.producers.producer_snapshots import decode_snapshot
 from kstore.log.storage.checkpoint_file import INT_MAX, parse_entries, parse_numbers
 from kstore.log.storage.directory import (

@@ -8,9 +8,10 @@ import os
 from typing import NamedTuple
 
 from kstore._native.batches.batch import RecordBatch
+from kstore._native.log.producers import ProducerEntry
 from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.embedded.verifying.findings import Findings
-from kstore.log.producers.producer_entry import MAX_SEQUENCE, ProducerEntry
+from kstore.model import MAX_SEQUENCE
 
 # Memory is limited to this many producers. The ones with the oldest batches are dropped first.
 MAX_PRODUCERS = 500_000

@@ -22,14 +22,8 @@ from kstore.log.segment.batch_walk import HEAD, OldMessage, find_batch, is_batch
 from kstore.log.segment.damaged_range import DamagedRange
 from kstore.log.segment.health import ScanResult, range_of
 from kstore.log.segment.transaction_index import AbortedTxn, parse_aborted
-from kstore.log.storage.directory import (
-    INDEX_SUFFIXES,
-    LOG_SUFFIX,
-    OFFSET_INDEX_SUFFIX,
-    TIME_INDEX_SUFFIX,
-    TXN_INDEX_SUFFIX,
-    file_name,
-)
+from kstore.log.storage.checkpoint_file import TXN_INDEX_SUFFIX
+from kstore.log.storage.directory import INDEX_SUFFIXES, LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, file_name
 
 
 class SegmentInfo(NamedTuple):

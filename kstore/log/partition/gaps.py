@@ -17,17 +17,9 @@ from kstore.errors import KafkaError
 from kstore.log.file_table import COPY_FILE, GAP_FILE
 from kstore.log.partition.leader_epoch import EpochEntry, LeaderEpochCache
 from kstore.log.partition.load_options import LoadOptions
-from kstore.log.storage.checkpoint_file import INT_MAX, CorruptCheckpointError
+from kstore.log.storage.checkpoint_file import INT_MAX, TXN_INDEX_SUFFIX, CorruptCheckpointError
 from kstore.log.storage.copy_mark import CopyMark
-from kstore.log.storage.directory import (
-    DELETED_SUFFIX,
-    INDEX_SUFFIXES,
-    LOG_SUFFIX,
-    SWAP_SUFFIX,
-    TXN_INDEX_SUFFIX,
-    file_name,
-    offset_of,
-)
+from kstore.log.storage.directory import DELETED_SUFFIX, INDEX_SUFFIXES, LOG_SUFFIX, SWAP_SUFFIX, file_name, offset_of
 from kstore.log.storage.files import Directory
 from kstore.model import NO_LEADER
 

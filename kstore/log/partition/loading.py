@@ -35,7 +35,7 @@ from kstore.log.segment.segment import Segment, create_segment, roll_jitter
 from kstore.log.segment.segment_split import split_segment
 from kstore.log.segment.segments import Segments
 from kstore.log.segment.swaps import end_reindex, finish_interrupted_work, to_reindex
-from kstore.log.storage.checkpoint_file import CorruptCheckpointError
+from kstore.log.storage.checkpoint_file import TXN_INDEX_SUFFIX, CorruptCheckpointError
 from kstore.log.storage.cleaner_notes import NO_NOTES, CleanerNotes, read_notes
 from kstore.log.storage.copy_mark import CopyMark, read_copy_mark
 from kstore.log.storage.directory import (
@@ -43,7 +43,6 @@ from kstore.log.storage.directory import (
     LOG_SUFFIX,
     OFFSET_INDEX_SUFFIX,
     TIME_INDEX_SUFFIX,
-    TXN_INDEX_SUFFIX,
     offset_of,
     parse_partition_metadata,
 )

@@ -8,6 +8,7 @@ functions on this state, and `PartitionLog` offers them as methods. An underscor
 from threading import Lock
 
 from kstore._native.log.log import LogCore
+from kstore._native.log.producers import CompletedTxn
 from kstore.errors import OffsetOutOfRangeError
 from kstore.log.config import LogConfig
 from kstore.log.file_table import LOG_START_OFFSET_CHECKPOINT
@@ -16,7 +17,6 @@ from kstore.log.partition.durability import Change, Durability
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.loading import LoadedLog
-from kstore.log.producers.producer_entry import CompletedTxn
 from kstore.log.segment.cold_ends import ColdEnds, find_cold_ends
 from kstore.log.segment.segment import Segment
 from kstore.log.storage.delay import Delay

@@ -1,2 +1,2 @@
-"""State of idempotent producers, and how it is restored, in dependency order: producer_entry, producer_snapshots,
+"""State of idempotent producers, and how it is restored, in dependency order: producer_snapshots,
 producer_state, producer_replay."""

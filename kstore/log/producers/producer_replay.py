@@ -10,9 +10,9 @@ from itertools import chain
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER
+from kstore._native.log.producers import CompletedTxn
 from kstore._native.log.replay import read_marker, replay_producers
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
-from kstore.log.producers.producer_entry import CompletedTxn
 from kstore.log.producers.producer_state import ProducerState
 from kstore.log.segment.damaged_range import sound_parts
 from kstore.log.segment.segment import Segment

@@ -19,9 +19,8 @@ from struct import error as struct_error
 from typing import Protocol
 
 from kstore._native.checksum import crc32c
-from kstore._native.log.producers import BatchMetadata, encode_entries
+from kstore._native.log.producers import BatchMetadata, ProducerEntry, encode_entries
 from kstore.errors import CorruptRecordError
-from kstore.log.producers.producer_entry import ProducerEntry
 
 SNAPSHOT_VERSION = 1
 SNAPSHOT_HEAD = Struct(">hI")

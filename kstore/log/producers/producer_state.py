@@ -9,12 +9,7 @@ rules producer-state and last-stable-offset). `_native/log/producers.pyx` checks
 import logging
 from bisect import bisect_right
 
-from kstore._native.log.producers import ProducerStateCore
-from kstore.log.producers.producer_entry import (
-    CompletedTxn,
-    OpenTxn,
-    ProducerEntry,
-)
+from kstore._native.log.producers import CompletedTxn, OpenTxn, ProducerEntry, ProducerStateCore
 from kstore.log.producers.producer_snapshots import (
     CorruptSnapshotError,
     ProducerSnapshots,

@@ -15,7 +15,8 @@ from kstore.log.segment.damaged_range import DamagedRange, sound_parts
 from kstore.log.segment.page_cache_warmup import WarmupSegments
 from kstore.log.segment.segment import Segment
 from kstore.log.segment.transaction_index import AbortedTxn
-from kstore.log.storage.directory import CLEANED_SUFFIX, LOG_SUFFIX, SEGMENT_SUFFIXES, TXN_INDEX_SUFFIX, file_name
+from kstore.log.storage.checkpoint_file import TXN_INDEX_SUFFIX
+from kstore.log.storage.directory import CLEANED_SUFFIX, LOG_SUFFIX, SEGMENT_SUFFIXES, file_name
 from kstore.log.storage.files import Directory, Header
 
 

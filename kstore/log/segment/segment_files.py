@@ -19,14 +19,9 @@ from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForM
 from kstore.log.segment.damaged_range import DamagedRange
 from kstore.log.segment.health import SegmentHealth
 from kstore.log.segment.transaction_index import TransactionIndex
+from kstore.log.storage.checkpoint_file import TXN_INDEX_SUFFIX
 from kstore.log.storage.delay import Delay
-from kstore.log.storage.directory import (
-    LOG_SUFFIX,
-    OFFSET_INDEX_SUFFIX,
-    TIME_INDEX_SUFFIX,
-    TXN_INDEX_SUFFIX,
-    file_name,
-)
+from kstore.log.storage.directory import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, file_name
 from kstore.log.storage.files import Directory, Header, OffsetIndexFile, RecordsFile, TimeIndexFile
 from kstore.model import LONG_MAX, NO_TIMESTAMP
 from kstore.rate_limited_logger import RateLimitedLogger

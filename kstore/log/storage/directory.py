@@ -29,8 +29,8 @@ from kstore._native.storage.new_files import check_link, make_directory, open_fi
 from kstore._native.system import calls
 from kstore.late_imports import load
 from kstore.log.file_table import is_desktop_file
-from kstore.log.storage.checkpoint_file import TXN_INDEX_SUFFIX as TXN_INDEX_SUFFIX
 from kstore.log.storage.checkpoint_file import (
+    TXN_INDEX_SUFFIX,
     fsync_directory,
     install_temporary,
     open_temporary,

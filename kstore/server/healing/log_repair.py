@@ -16,7 +16,7 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.damaged_range import DamagedRange
 from kstore.log.segment.health import ScanResult, Step, range_of
 from kstore.log.segment.segment import Segment
-from kstore.log.storage.directory import TXN_INDEX_SUFFIX
+from kstore.log.storage.checkpoint_file import TXN_INDEX_SUFFIX
 from kstore.server.context import Context
 from kstore.server.healing.history import HistoryCopy
 from kstore.server.healing.peer_replicas import PeerReplicas

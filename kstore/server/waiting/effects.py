@@ -6,7 +6,9 @@ Appends and high watermarks are collected until the end of the turn (`EffectsCor
 from collections.abc import Callable, Mapping
 from typing import Protocol
 
+from kstore._native.replica.offset_effects import LowWatermarkMoved
 from kstore._native.requests.effects import EffectsCore
+from kstore._native.requests.purgatory import FetchPurgatory
 from kstore.model import TopicPartition
 from kstore.replica.effects import (
     Effect,
@@ -17,9 +19,8 @@ from kstore.replica.effects import (
     LeadershipEnded,
     LeadershipRenewed,
     LogStartAdvanced,
-    LowWatermarkMoved,
 )
-from kstore.server.waiting.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
+from kstore.server.waiting.purgatory import DeletePurgatory, ProducePurgatory
 
 
 class PartitionCoordinator(Protocol):

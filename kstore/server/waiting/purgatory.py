@@ -7,7 +7,6 @@ after its timeout, or when the leader changes (DelayedProduce.scala, DelayedFetc
 from collections.abc import Callable
 
 from kstore._native.requests import purgatory as native
-from kstore._native.requests.purgatory import FetchPurgatory as FetchPurgatory
 from kstore.model import TopicPartition
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from kstore.coordinator.group.records import OffsetAndMetadata, read_offset_value
-from kstore.coordinator.group.requests import OffsetToCommit
+from kstore._native.groups.offsets import OffsetAndMetadata, OffsetToCommit
+from kstore.coordinator.group.records import read_offset_value
 from kstore.coordinator.group.topics import Topic, Topics
 from kstore.model import ZERO_UUID
 from tests.fix_groups import Coordinator, offset_record

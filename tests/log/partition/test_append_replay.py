@@ -25,9 +25,8 @@ from kstore.errors import (
 from kstore.log.config import LogConfig
 from kstore.log.partition.append import CLIENT, COORDINATOR, LogAppendInfo, SlowBatchError
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.log.producers.producer_entry import MAX_SEQUENCE
 from kstore.log.storage import log_dir
-from kstore.model import LONG_MAX
+from kstore.model import LONG_MAX, MAX_SEQUENCE
 from tests._native.storage.test_file_records import files_limited_to
 from tests.log.build import NOW, batch, batches_of, content, marker, open_log
 

@@ -2,8 +2,7 @@
 
 import pytest
 
-from kstore._native.log.producers import BatchMetadata
-from kstore.log.producers.producer_entry import ProducerEntry
+from kstore._native.log.producers import BatchMetadata, ProducerEntry
 from kstore.log.producers.producer_snapshots import ProducerSnapshots, encode_snapshot
 from tests.log.memory_directory import MemoryDirectory
 

@@ -2,17 +2,16 @@
 
 import pytest
 
-from kstore._native.log.producers import BatchMetadata
+from kstore._native.log.producers import BatchMetadata, CompletedTxn
 from kstore.errors import (
     InvalidProducerEpochError,
     InvalidTxnStateError,
     OutOfOrderSequenceError,
     TransactionCoordinatorFencedError,
 )
-from kstore.log.producers.producer_entry import MAX_SEQUENCE, CompletedTxn
 from kstore.log.producers.producer_snapshots import CorruptSnapshotError, decode_snapshot
 from kstore.log.producers.producer_state import ProducerState
-from kstore.model import TopicPartition
+from kstore.model import MAX_SEQUENCE, TopicPartition
 from tests.log.memory_directory import MemoryDirectory
 
 PID = 1

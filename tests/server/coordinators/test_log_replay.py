@@ -5,9 +5,10 @@ from contextlib import suppress
 
 import pytest
 
+from kstore._native.groups.offsets import OffsetToCommit
 from kstore._native.partition_set import PartitionSet
 from kstore.coordinator.group.config import GroupConfig
-from kstore.coordinator.group.requests import CommitRequest, OffsetToCommit
+from kstore.coordinator.group.requests import CommitRequest
 from kstore.coordinator.group.shard import GroupShard
 from kstore.coordinator.transaction.metadata import LAST_EPOCH_OF_PRODUCERS, PREPARED
 from kstore.coordinator.transaction.shard import TransactionShard

@@ -7,9 +7,9 @@ import pytest
 
 from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.builder import BatchBuilder, control_batch
+from kstore._native.groups.offsets import OffsetAndMetadata
 from kstore.clock import ManualClock
 from kstore.cluster.topic_names import GROUPS_TOPIC
-from kstore.coordinator.group.records import OffsetAndMetadata
 from kstore.errors import KafkaStorageError
 from kstore.model import TopicPartition
 from kstore.protocol.messages.create_topics import CreateTopicsRequest

@@ -16,6 +16,7 @@ from kstore._native.network.connection import PENDING, Connection, Request
 from kstore._native.network.memory_budget import MemoryBudget
 from kstore._native.network.turn_scheduler import TurnScheduler
 from kstore._native.requests.fetch_session import FULL_CHECK_MS, NOT_COMPARED
+from kstore._native.requests.purgatory import FetchPurgatory
 from kstore.clock import ManualClock
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, ClusterImage
 from kstore.errors import TopicAuthorizationError
@@ -34,7 +35,7 @@ from kstore.server.quotas.client_quotas import ClientQuotas
 from kstore.server.topic_stats import Traffic
 from kstore.server.waiting.effects import Effects
 from kstore.server.waiting.fetch_session import EVICTION_MS, FetchSessionCache
-from kstore.server.waiting.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
+from kstore.server.waiting.purgatory import DeletePurgatory, ProducePurgatory
 from tests.fix_broker import batch
 
 VERSION = 17

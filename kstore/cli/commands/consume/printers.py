@@ -9,12 +9,13 @@ from typing import TYPE_CHECKING
 
 from kstore.cli.commands.consume.consumed import headers_of, record_of
 from kstore.cli.terminal.errors import UsageError
-from kstore.cli.terminal.output import terminal_text, timestamp_text
+from kstore.cli.terminal.output import terminal_text
 from kstore.cli.values.decoder import PARTS, Content
 from kstore.cli.values.json_lines import json_line
 from kstore.cli.values.options import Decoding, should_decode
 from kstore.cli.values.texts import TIMESTAMP_TYPES, bytes_text, text_text
 from kstore.model import JsonObject
+from kstore.times import timestamp_text
 
 if TYPE_CHECKING:
     from confluent_kafka import Message

@@ -16,7 +16,7 @@ from kstore.cli.commands.consume.group_offsets import GroupOffsets
 from kstore.cli.commands.consume.hidden import find_hidden, find_hidden_if_possible, warn_of_hidden
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.held_signals import HeldSignals
-from kstore.cli.terminal.output import timestamp_text, warn
+from kstore.cli.terminal.output import warn
 from kstore.cli.terminal.places import BEGINNING, Key, RequestedOffset
 from kstore.cli.terminal.streams import discard_output
 from kstore.cli.values.decoder import TEXT, Decoder
@@ -24,6 +24,7 @@ from kstore.cli.values.filters import RecordFilter
 from kstore.cli.values.json_records import SECONDS
 from kstore.cli.values.options import Decoding, should_decode
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, LONG_MAX
+from kstore.times import timestamp_text
 
 if TYPE_CHECKING:
     from confluent_kafka import Consumer, Message, TopicPartition

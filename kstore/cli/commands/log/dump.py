@@ -27,7 +27,7 @@ from kstore.cli.commands.log.rows import (
     record_row,
 )
 from kstore.cli.commands.log.small_files import ROWS
-from kstore.cli.terminal.output import encode_json, heading, timestamp_text, warn
+from kstore.cli.terminal.output import encode_json, heading, warn
 from kstore.cli.values.internal_topics import decode, decode_if_secret, decoder_of
 from kstore.embedded.verifying.files import (
     KRAFT_SNAPSHOT,
@@ -47,6 +47,7 @@ from kstore.log.segment.gap_verdict import Gap, gap_warning, judge_stored_gap
 from kstore.log.storage.directory import DELETED_SUFFIX, LOG_SUFFIX, offset_of
 from kstore.log.stored_end import End, find_end, has_log_dir_files, hide_unused_bytes, loss_of_all_segments, writer_of
 from kstore.model import LONG_MAX, METADATA_TOPIC, JsonObject
+from kstore.times import timestamp_text
 from kstore.units import size_text
 
 BATCH_FILES = (SEGMENT, KRAFT_SNAPSHOT)

@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING, BinaryIO
 
 from kstore._native.batches.record import Record
 from kstore.cli.terminal.errors import CommandError
-from kstore.cli.terminal.output import encode_json, terminal_text, timestamp_text
+from kstore.cli.terminal.output import encode_json, terminal_text
 from kstore.cli.values.decoder import PARTS, Content
 from kstore.cli.values.json_lines import DETAIL_FIELDS, Decode, details_of, export_line, header_rows
 from kstore.embedded.reading.views.scan import Scan
 from kstore.model import JsonObject
+from kstore.times import timestamp_text
 
 if TYPE_CHECKING:
     import pyarrow as pa

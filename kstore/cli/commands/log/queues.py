@@ -9,7 +9,7 @@ from kstore._native.queues.deliveries import AVAILABLE, Change
 from kstore._native.queues.workers import Worker
 from kstore._native.system_clock import SystemClock
 from kstore.cli.terminal.errors import UsageError
-from kstore.cli.terminal.output import Column, Row, count_text, one_line, print_table, timestamp_text, warn
+from kstore.cli.terminal.output import Column, Row, count_text, one_line, print_table, warn
 from kstore.cli.terminal.progress import duration_text
 from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.queues.counting import Counter, State, offsets_of, state_of
@@ -31,6 +31,7 @@ from kstore.embedded.readonly.log import ReadonlyLog, open_readonly
 from kstore.errors import KstoreError
 from kstore.log.dirs.contents import partitions_in
 from kstore.log.storage.reader_files import QUEUE_MAGIC
+from kstore.times import timestamp_text
 from kstore.units import size_text
 
 

@@ -7,12 +7,13 @@ Keys, values and header values are strings if they are UTF-8. Otherwise they are
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import Record
 from kstore._native.compression_types import COMPRESSION_NAMES
-from kstore.cli.terminal.output import one_line, timestamp_text
+from kstore.cli.terminal.output import one_line
 from kstore.cli.values.internal_topics import Decoded
 from kstore.cli.values.json_lines import put_bytes
 from kstore.cli.values.texts import TIMESTAMP_TYPES, bytes_text, text_text
 from kstore.log.segment.batch_walk import Damage, OldMessage
 from kstore.model import JsonObject
+from kstore.times import timestamp_text
 
 
 def codec_name(codec: int) -> str:

@@ -21,10 +21,11 @@ from kstore.cli.commands.produce.places import Place, places_text
 from kstore.cli.commands.produce.stall_watch import StallWatch
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.held_signals import HeldSignals
-from kstore.cli.terminal.output import count_text, print_json, timestamp_text, warn
+from kstore.cli.terminal.output import count_text, print_json, warn
 from kstore.cli.terminal.places import Key
 from kstore.cli.terminal.progress import Progress
 from kstore.cli.values.json_records import RecordToSend
+from kstore.times import timestamp_text
 
 if TYPE_CHECKING:
     from confluent_kafka import KafkaError, Message, Producer

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from functools import partial
 
 from kstore.cli.clients.survey import Survey
-from kstore.cli.terminal.output import Column, Row, offsets_texts, print_table, some_of, timestamp_text, warn
+from kstore.cli.terminal.output import Column, Row, offsets_texts, print_table, some_of, warn
 from kstore.cli.terminal.progress import Progress
 from kstore.client.stores.background import map_ahead
 from kstore.client.stores.catalog import NO_MANIFEST, ArchivedTopic, find_topic
@@ -13,6 +13,7 @@ from kstore.model import uuid_to_text
 from kstore.remote.envelope import DamagedArchiveError
 from kstore.remote.names import SAVED_SUFFIX
 from kstore.remote.rows import GIVEN_UP
+from kstore.times import timestamp_text
 from kstore.units import size_text
 
 CONTENT_COLUMNS = (

@@ -18,10 +18,11 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
+from kstore._native.groups.offsets import OffsetToCommit
 from kstore.coordinator.group.classic.group import ClassicGroup
 from kstore.coordinator.group.config import GroupConfig
 from kstore.coordinator.group.decision_context import JOIN, SESSION, SYNC
-from kstore.coordinator.group.requests import LeavingMember, OffsetToCommit
+from kstore.coordinator.group.requests import LeavingMember
 from kstore.coordinator.group.results import JoinResult, SyncResult
 from kstore.coordinator.group.shard import GroupShard
 from kstore.coordinator.group.state import DEAD, EMPTY, PREPARING_REBALANCE, STABLE

@@ -2,7 +2,8 @@
 
 import pytest
 
-from kstore.coordinator.group.requests import LeavingMember, OffsetToCommit
+from kstore._native.groups.offsets import OffsetToCommit
+from kstore.coordinator.group.requests import LeavingMember
 from kstore.coordinator.group.results import SyncResult
 from kstore.errors import (
     CoordinatorNotAvailableError,

@@ -2,7 +2,8 @@
 
 import pytest
 
-from kstore.coordinator.group.requests import CommitRequest, OffsetToCommit
+from kstore._native.groups.offsets import OffsetToCommit
+from kstore.coordinator.group.requests import CommitRequest
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import (
     CoordinatorNotAvailableError,
