@@ -7,11 +7,12 @@ from pathlib import Path
 from tests.docs.test_guarantees import names_in, references
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-REPLICATION = (REPOSITORY / "docs" / "internals" / "replication.md").read_text()
+INTERNALS = REPOSITORY / "docs" / "internals"
+WITH_SOURCE = ("replication", "log-rules", "disks", "recovery")
 # Kafka's tiered storage has another design, and Kafka has no journal, so these rules name no source in it.
-TIERED = (REPOSITORY / "docs" / "internals" / "tiered-storage.md").read_text()
-JOURNAL = (REPOSITORY / "docs" / "internals" / "journal.md").read_text()
-TEXT = f"{REPLICATION}\n{TIERED}\n{JOURNAL}\n"
+WITHOUT_SOURCE = ("tiered-storage", "journal")
+PAGES = {name: (INTERNALS / f"{name}.md").read_text() + "\n" for name in (*WITH_SOURCE, *WITHOUT_SOURCE)}
+TEXT = "".join(PAGES.values())
 RULES = re.findall(r"^\*\*([a-z]+(?:-[a-z]+)+)\*\*: ", TEXT, re.MULTILINE)
 
 # `(rule acks-all)`, `rules a-b, c-d and e-f`; a line may end inside.
@@ -40,7 +41,8 @@ def test_every_rule_that_is_cited_is_defined() -> None:
 def test_every_rule_has_a_reason_a_source_and_a_test_that_is_there() -> None:
     assert len(RULES) == len(set(RULES)) > 25
     for entry in re.findall(rf"^\*\*{NAME}\*\*: .*?(?=\n\n)", TEXT, re.MULTILINE | re.DOTALL):
-        assert ("\nKafka: " if entry in REPLICATION else "\nWithout it: ") in entry, entry
+        has_source = any(entry in PAGES[name] for name in WITH_SOURCE)
+        assert ("\nKafka: " if has_source else "\nWithout it: ") in entry, entry
         tests = references(entry)
         assert tests, entry
         for file, name in tests:

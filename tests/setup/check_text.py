@@ -1,6 +1,6 @@
 """Part of `make lint`: refuses text that a reader cannot understand by itself.
 
-- A comment that cites a rule by a number: docs/internals/replication.md defines their names.
+- A comment that cites a rule by a number: docs/internals defines their names.
 - A log line with a bare error code: operators search for names, which `kstore.error_names` gives.
 """
 
@@ -21,7 +21,7 @@ ERROR_CODES = {"code", "error_code"}
 def rule_numbers(text: str) -> Iterator[tuple[int, str]]:
     for found in RULE_NUMBER.finditer(text):
         line = text.count("\n", 0, found.start()) + 1
-        yield line, f'"{found[0]}": cite the name of the rule in docs/internals/replication.md'
+        yield line, f'"{found[0]}": cite the name of the rule in docs/internals'
 
 
 def bare_error_codes(text: str) -> Iterator[tuple[int, str]]:

@@ -1,4 +1,4 @@
-"""Mutants of the code that enforces the rules in docs/internals/replication.md. Each starts with its rule's name."""
+"""Mutants of the code that enforces the rules in docs/internals. Each starts with its rule's name."""
 
 from tests.sim.mutants.journal_rules import JOURNAL_MUTANTS
 from tests.sim.mutants.mutant import Mutant
