@@ -247,6 +247,10 @@ docs: $(VENV)/.test ## renews the generated tables and the reference of the manu
 	$(BIN)/python docs/generate.py
 	$(BIN)/python docs/reference.py
 
+promises: judges ## replaces the recorded interfaces of the last release by today's: RELEASE=X.Y
+	$(if $(RELEASE),,$(error RELEASE must name the new release, as in RELEASE=0.9))
+	$(BIN)/python -m tests.promises.release $(RELEASE)
+
 constraints: $(VENV)/.created ## pins the newest versions of all Python packages in constraints.txt
 	$(BIN)/python -m build_support.tools renew
 

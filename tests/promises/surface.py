@@ -1,6 +1,6 @@
 """The public surface of kstore, read from a checkout as a user would see it: names, flags, keys, metrics, versions.
 
-.venv/bin/python -m tests.promises.surface CHECKOUT > tests/promises/surface-NAME.json
+.venv/bin/python -m tests.promises.surface CHECKOUT     prints the part that its user docs show
 """
 
 import json
@@ -22,6 +22,7 @@ from kafka.protocol.metadata import ApiVersionsRequest
 from tests.judge.java import free_port, wait_until
 from tests.judge.kstore import KstoreServer
 from tests.judge.wire_client import WireClient, message
+from tests.promises.documented import documented
 
 # They get their labels only after the first scrub, and after the claim of an archive.
 LATE_METRICS = ("kstore_scrub_age_seconds", "kstore_remote_local_bytes")
@@ -176,7 +177,11 @@ def describe(checkout: Path) -> Mapping[str, Any]:
         }
 
 
-if __name__ == "__main__":
-    text = json.dumps(describe(Path(sys.argv[1]).resolve()), indent=1)
+def record_of(checkout: Path) -> str:
+    text = json.dumps(documented(describe(checkout), checkout), indent=1)
     # A list of words on one line.
-    print(re.sub(r"\[[^\[\]{}]*\]", lambda found: " ".join(found[0].split()), text))
+    return re.sub(r"\[[^\[\]{}]*\]", lambda found: " ".join(found[0].split()), text) + "\n"
+
+
+if __name__ == "__main__":
+    print(record_of(Path(sys.argv[1]).resolve()), end="")

@@ -1,4 +1,4 @@
-"""Scripts written for a released version get the same exit statuses, and find all fields of the JSON output.
+"""Scripts written for the last release get the same exit statuses, and find all fields of the JSON output.
 
 RECORD=0.9 .venv/bin/pytest tests/promises/test_commands.py -m extended     writes commands-0.9.json
 """
@@ -16,9 +16,7 @@ from tests.cli.run import Kstore
 from tests.cli.statuses.scene import Scene
 from tests.cli.statuses.test_statuses import PROGRAMS, TIMEOUT_S
 from tests.promises.commands import CASES, Case, facts_of, without_implied
-
-HERE = Path(__file__).parent
-RELEASES: list[dict[str, list[str]]] = [json.loads(file.read_text()) for file in sorted(HERE.glob("commands-*.json"))]
+from tests.promises.records import HERE, PROMISED
 
 
 @pytest.fixture
@@ -51,7 +49,7 @@ def record(release: str, name: str, facts: set[str]) -> None:
     "name", [pytest.param(name, marks=[pytest.mark.kafka] if case.needs_java else []) for name, case in CASES.items()]
 )
 def test_command_keeps_its_exit_status_and_its_fields(scene: Scene, name: str) -> None:
-    case, promised = CASES[name], {fact for release in RELEASES for fact in release.get(name, ())}
+    case, promised = CASES[name], set(PROMISED["commands"].get(name, ()))
     if case.prepare is not None:
         case.prepare(scene)
     facts = run(case, scene)
@@ -61,7 +59,7 @@ def test_command_keeps_its_exit_status_and_its_fields(scene: Scene, name: str) -
 
 
 def test_each_case_is_recorded_and_none_is_removed() -> None:
-    assert {name for release in RELEASES for name in release} == CASES.keys()
+    assert PROMISED["commands"].keys() == CASES.keys()
 
 
 @pytest.mark.parametrize(

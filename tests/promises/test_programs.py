@@ -1,39 +1,19 @@
-"""Programs, scripts and dashboards written for a released version find all that they use."""
+"""Programs, scripts and dashboards that follow the user docs of the last release find all that they use."""
 
-import json
 from collections.abc import Sequence
 from functools import cache
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.judge.home import REPOSITORY
+from tests.promises.records import PROMISED
 from tests.promises.surface import describe
 
 pytestmark = pytest.mark.extended
 
-RELEASES: dict[str, Any] = {
-    file.stem: json.loads(file.read_text()) for file in sorted(Path(__file__).parent.glob("surface-*.json"))
-}
-NAMES = [
-    (release, module, name)
-    for release, recorded in RELEASES.items()
-    for module in ("library", "testing")
-    for name in recorded.get(module, ())
-]
-# Classes that users construct. Instances of the others come from functions such as Log.open.
-CONSTRUCTED = (
-    *("AsyncLog", "Broker", "ManualClock", "Message", "Record", "RecordBatch"),
-    *("EphemeralBroker", "EphemeralCluster"),
-)
-# Flags of `kstore-server` that were removed on purpose. Each has a step in docs/upgrade.md.
-REMOVED_SERVER_FLAGS = {"--mapped-appends"}
-
-
-@pytest.fixture(params=RELEASES)
-def recorded(request: pytest.FixtureRequest) -> Any:
-    return RELEASES[request.param]
+RECORDED = PROMISED["surface"]
+NAMES = [(module, name) for module in ("library", "testing") for name in RECORDED[module]]
 
 
 @pytest.fixture(scope="module")
@@ -89,9 +69,9 @@ def test_changes_that_break_calls_are_found(recorded: Any, found: Any, is_fine: 
     assert (fault_of(recorded, found) is None) == is_fine
 
 
-@pytest.mark.parametrize(("release", "module", "name"), NAMES)
-def test_library_takes_the_same_calls(surface: Any, release: str, module: str, name: str) -> None:
-    recorded, found = RELEASES[release][module][name], surface[module].get(name)
+@pytest.mark.parametrize(("module", "name"), NAMES)
+def test_library_takes_the_same_calls(surface: Any, module: str, name: str) -> None:
+    recorded, found = RECORDED[module][name], surface[module].get(name)
     if not isinstance(recorded, dict):
         assert fault_of(recorded, found) is None
         return
@@ -99,45 +79,38 @@ def test_library_takes_the_same_calls(surface: Any, release: str, module: str, n
     faults = {
         member: fault
         for member, parameters in recorded.items()
-        if (member != "()" or name in CONSTRUCTED) and (fault := fault_of(parameters, found.get(member, "gone")))
+        if (fault := fault_of(parameters, found.get(member, "gone")))
     }
     assert not faults
 
 
-def test_commands_take_the_same_flags(surface: Any, recorded: Any) -> None:
-    assert not set(recorded["kstore-server"]) - set(surface["kstore-server"]) - REMOVED_SERVER_FLAGS
-    for command, flags in recorded["kstore"].items():
+def test_commands_take_the_same_flags(surface: Any) -> None:
+    assert not set(RECORDED["kstore-server"]) - set(surface["kstore-server"])
+    for command, flags in RECORDED["kstore"].items():
         assert not set(flags) - set(surface["kstore"].get(command, ())), command
 
 
-@pytest.mark.parametrize("flag", sorted(REMOVED_SERVER_FLAGS))
-def test_removed_flag_has_an_upgrade_step(surface: Any, flag: str) -> None:
-    assert flag not in surface["kstore-server"]
-    assert flag in (REPOSITORY / "docs/upgrade.md").read_text()
-
-
-def test_configuration_keys_are_known(surface: Any, recorded: Any) -> None:
+def test_configuration_keys_are_known(surface: Any) -> None:
     for kind in ("broker_keys", "topic_keys"):
-        assert not set(recorded[kind]) - set(surface[kind])
+        assert not set(RECORDED[kind]) - set(surface[kind])
 
 
-def test_metrics_have_the_same_names_and_labels(surface: Any, recorded: Any) -> None:
+def test_metrics_have_the_same_names_and_labels(surface: Any) -> None:
     found = surface["metrics"]
     changed = {
-        name: labels for name, labels in recorded["metrics"].items() if not set(labels) <= set(found.get(name, ()))
+        name: labels for name, labels in RECORDED["metrics"].items() if not set(labels) <= set(found.get(name, ()))
     }
     assert not changed
-    assert not set(recorded["metrics"]) - set(found)
+    assert not set(RECORDED["metrics"]) - set(found)
 
 
-def test_api_versions_are_served(surface: Any, recorded: Any) -> None:
-    for key, (lowest, highest) in recorded["api_versions"].items():
+def test_api_versions_are_served(surface: Any) -> None:
+    for key, (lowest, highest) in RECORDED["api_versions"].items():
         found = surface["api_versions"][key]
         assert found[0] <= lowest, key
         assert found[1] >= highest, key
 
 
 def test_pytest_plugin_has_the_same_fixtures_and_options(surface: Any) -> None:
-    recorded = {name for release in RELEASES.values() for name in release.get("pytest", ())}
-    assert "kstore_broker" in recorded
-    assert not recorded - set(surface["pytest"])
+    assert "kstore_broker" in RECORDED["pytest"]
+    assert not set(RECORDED["pytest"]) - set(surface["pytest"])
