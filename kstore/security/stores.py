@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from kstore.errors import ConfigError
 from kstore.security import jks
 from kstore.security.certificate import Certificate, parse_certificate
+from kstore.text_file import IS_UTF16, UTF16_MARKS
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
@@ -160,6 +161,8 @@ def _read_file(path: str) -> bytes:
             "has Java's format JCEKS. Convert it to PKCS12, which Kafka reads too: keytool -importkeystore"
             f" -srckeystore {shlex.quote(path)} -destkeystore {shlex.quote(path + '.p12')} -deststoretype PKCS12"
         )
+    if data.startswith(UTF16_MARKS):
+        raise ValueError(IS_UTF16)
     if not (PKCS12_START.match(data) or data.startswith(jks.MAGIC) or b"-BEGIN" in data):
         raise ValueError("is neither PEM nor PKCS12 nor JKS" if data else "is empty")
     return data

@@ -37,6 +37,7 @@ def contents(pki: Pki, other_pki: Pki) -> dict[str, bytes]:
         "certificate": own.certificate_pem,
         "other key": pki.authority.key_pem + own.certificate_pem,
         "jceks": b"\xce\xce\xce\xce\0\0\0\2",
+        "utf-16": pem.decode().encode("utf-16"),
         "empty": b"",
         "text": b"hello",
     }
@@ -81,6 +82,7 @@ def test_inline_pem_and_trust_without_root(contents: dict[str, bytes], line_end:
         ("other key", "", "does not belong to the first certificate"),
         ("jceks", PASSWORD, "keytool -importkeystore"),
         ("empty", "", "is empty"),
+        ("utf-16", "", "the file is UTF-16; save it as UTF-8"),
         ("text", "", "neither PEM nor PKCS12"),
     ],
 )
