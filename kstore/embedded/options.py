@@ -8,6 +8,7 @@
 import logging
 import os
 from collections.abc import Mapping, Sequence
+from datetime import timedelta
 from typing import TYPE_CHECKING, TypeAlias, TypedDict
 
 from kstore._native.compression_types import COMPRESSION_NAMES
@@ -16,7 +17,7 @@ from kstore.errors import InvalidConfigError
 from kstore.late_imports import load
 from kstore.log.config import LogConfig
 from kstore.log.topic_keys import TOPIC_KEYS, require_same_settings, validate
-from kstore.times import MILLISECOND, timedelta
+from kstore.times import MILLISECOND
 
 if TYPE_CHECKING:
     from kstore.cluster.image import ClusterImage
