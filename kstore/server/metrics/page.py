@@ -18,7 +18,8 @@ Metrics = Iterator[Metric | None]
 Encoder = Callable[[Collector], bytes]
 
 END_OF_OPEN_METRICS = b"# EOF\n"
-# A family omits its samples beyond this size. It is enough for the offsets of 10,000 groups with 50 partitions each.
+# A family omits its samples after the part that reaches this size. That is enough for the offsets of 10,000 groups with
+# 50 partitions each.
 MAX_SERIES_BYTES = 64 * 1024 * 1024
 # A family keeps its text in parts of about this size, so that the text is never copied as a whole.
 PART_BYTES = 64 * 1024
@@ -32,7 +33,8 @@ class Series(Metric):
         self.sample_name = f"{name}_total" if kind == "counter" else name
         self.count = self.omitted = 0
         self._full_parts: list[bytes] = []
-        self._text = bytearray()
+        self._lines: list[str] = []
+        self._characters = 0  # in `_lines`
         self._bytes_left = MAX_SERIES_BYTES
 
     def add(self, labels: str, value: float) -> None:
@@ -40,15 +42,20 @@ class Series(Metric):
         if self._bytes_left <= 0:
             self.omitted += 1
             return
-        line = f"{self.sample_name}{labels} {float(value)}\n".encode()
-        self._bytes_left -= len(line)
-        self._text += line
-        if len(self._text) >= PART_BYTES:
-            self._full_parts.append(bytes(self._text))
-            self._text.clear()
+        # Both give the same number, but the text of a float takes much longer.
+        if type(value) is int:
+            line = f"{self.sample_name}{labels} {value}.0\n"
+        else:
+            line = f"{self.sample_name}{labels} {float(value)}\n"
+        self._lines.append(line)
+        self._characters += len(line)
+        if self._characters >= PART_BYTES:
+            self._full_parts.append(part := "".join(self._lines).encode())
+            self._bytes_left -= len(part)
+            self._lines, self._characters = [], 0
 
     def parts(self) -> list[bytes]:
-        return [*self._full_parts, bytes(self._text)]
+        return [*self._full_parts, "".join(self._lines).encode()]
 
 
 def size_of_series(metrics: Iterable[Metric]) -> int:

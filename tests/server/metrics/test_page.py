@@ -6,7 +6,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.exposition import choose_encoder
 from prometheus_client.openmetrics import parser as openmetrics_parser
 
-from kstore.server.metrics.page import Series, labels_of, partition_labels, write_page
+from kstore.server.metrics.page import PART_BYTES, Series, labels_of, partition_labels, size_of_series, write_page
 from kstore.steps import finish
 
 VALUES = (0, -1, 999_999, 1_000_000, 1_234_567, 120 * 10**9, 2**53 - 1, 2**53 + 1, 2**63, 0.25, float("inf"), True)
@@ -59,7 +59,8 @@ def test_series_omits_the_samples_beyond_its_size(monkeypatch):
     for number in range(10_000, 20_000):
         series.add(labels_of(n=number), 1)
     lines = b"".join(series.parts()).splitlines()
-    assert lines == [b'g{n="%d"} 1.0' % number for number in range(10_000, 15_883)]
+    assert lines == [b'g{n="%d"} 1.0' % number for number in range(10_000, 10_000 + len(lines))]
+    assert 100_000 <= size_of_series([series]) < 100_000 + PART_BYTES
     assert (series.count, series.omitted) == (10_000, 10_000 - len(lines))
 
 
