@@ -13,7 +13,7 @@ from kstore._native.log.producers import CompletedTxn, OpenTxn, ProducerEntry, P
 from kstore.log.producers.producer_snapshots import (
     CorruptSnapshotError,
     ProducerSnapshots,
-    SnapshotStore,
+    SnapshotDirectory,
     encode_snapshot,
 )
 from kstore.log.segment.transaction_index import AbortedTxn
@@ -37,12 +37,12 @@ class ProducerState(ProducerStateCore):
     def __init__(
         self,
         topic_partition: TopicPartition,
-        store: SnapshotStore,
+        directory: SnapshotDirectory,
         *,
         expiration_ms: int = DEFAULT_EXPIRATION_MS,
         names: list[str] | None = None,
     ) -> None:
-        self.snapshots = ProducerSnapshots(store, names)
+        self.snapshots = ProducerSnapshots(directory, names)
         self.topic_partition = topic_partition
         self.expiration_ms = expiration_ms
         # Keys are first offsets. They increase, because a transaction starts at the log end.
