@@ -10,9 +10,7 @@ from typing import Literal, NamedTuple
 
 from prometheus_client.core import Metric
 from prometheus_client.registry import Collector
-from prometheus_client.utils import floatToGoString
 
-from kstore._native.sample_lines import SampleLines
 from kstore.steps import Steps
 
 # Families as they become complete. A long walk yields None, so that the event loop can pause.
@@ -20,22 +18,48 @@ Metrics = Iterator[Metric | None]
 Encoder = Callable[[Collector], bytes]
 
 END_OF_OPEN_METRICS = b"# EOF\n"
-# A family omits its samples beyond this size. It is enough for the offsets of 10,000 groups with 50 partitions each.
+# A family omits its samples after the part that reaches this size. That is enough for the offsets of 10,000 groups with
+# 50 partitions each.
 MAX_SERIES_BYTES = 64 * 1024 * 1024
+# A family keeps its text in parts of about this size, so that the text is never copied as a whole.
+PART_BYTES = 64 * 1024
 
 
 class Series(Metric):
-    """A family with many samples."""
+    """A family with many samples. `count` includes the `omitted` ones, which came after MAX_SERIES_BYTES of text."""
 
     def __init__(self, name: str, text: str, kind: Literal["gauge", "counter"] = "gauge") -> None:
         super().__init__(name, text, kind)
         self.sample_name = f"{name}_total" if kind == "counter" else name
-        self.lines = SampleLines(self.sample_name, floatToGoString, MAX_SERIES_BYTES)
-        self.add = self.lines.add
+        self.count = self.omitted = 0
+        self._full_parts: list[bytes] = []
+        self._lines: list[str] = []
+        self._characters = 0  # in `_lines`
+        self._bytes_left = MAX_SERIES_BYTES
+
+    def add(self, labels: str, value: float) -> None:
+        self.count += 1
+        if self._bytes_left <= 0:
+            self.omitted += 1
+            return
+        # Both give the same number, but the text of a float takes much longer.
+        if type(value) is int:
+            line = f"{self.sample_name}{labels} {value}.0\n"
+        else:
+            line = f"{self.sample_name}{labels} {float(value)}\n"
+        self._lines.append(line)
+        self._characters += len(line)
+        if self._characters >= PART_BYTES:
+            self._full_parts.append(part := "".join(self._lines).encode())
+            self._bytes_left -= len(part)
+            self._lines, self._characters = [], 0
+
+    def parts(self) -> list[bytes]:
+        return [*self._full_parts, "".join(self._lines).encode()]
 
 
 def size_of_series(metrics: Iterable[Metric]) -> int:
-    return sum(len(part) for metric in metrics if isinstance(metric, Series) for part in metric.lines.parts())
+    return sum(len(part) for metric in metrics if isinstance(metric, Series) for part in metric.parts())
 
 
 def escaped(value: str) -> str:
@@ -71,6 +95,6 @@ def write_page(metrics: Iterable[Metric], encode: Encoder, names: Container[str]
             continue
         parts.append(text.removesuffix(end))
         if isinstance(metric, Series):
-            parts += metric.lines.parts()
+            parts += metric.parts()
         yield
     return [*parts, end]
