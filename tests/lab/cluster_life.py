@@ -176,6 +176,8 @@ def test_alerts_and_dashboard_find_their_metrics(lab: Cluster) -> None:
     lab.uncomment_in_inventory("ansible")
     lab.set_in_inventory("prometheus_interval_s", 5)
     lab.play("monitoring.yml")
+    for name, port in (("ansible", 9090), ("kafka1", 9100)):
+        assert lab[name].run(f"ss -Hltn sport = :{port}").split()[3::5] == [f"{lab[name].address}:{port}"]
     panels = json.loads((MONITORING / "grafana-dashboard.json").read_text())["panels"]
     queries = [name for rule in RULES for name in re.findall(r"(?:up|\w+_\w+)(?:\{.*?\})?", rule["expr"])]
     # A function is no metric, and this cluster has neither TLS nor KRaft controllers. It gets its store later.

@@ -30,14 +30,14 @@
     validate: promtool check config %s
 
 - name: Start Prometheus
-  ansible.builtin.systemd:
-    name: prometheus
-    enabled: true
-    state: started
+  ansible.builtin.include_tasks: start.yml
+  vars:
+    prometheus_service: prometheus
+    prometheus_port: 9090
 
 - name: Wait until Prometheus is ready
   ansible.builtin.uri:
-    url: http://127.0.0.1:9090/-/ready
+    url: http://{{ machine_address }}:9090/-/ready
     use_proxy: false
   register: prometheus_ready
   until: prometheus_ready is success

@@ -7,7 +7,7 @@
     machine_packages: [dbus, prometheus-node-exporter]
 
 - name: Start the node exporter
-  ansible.builtin.systemd:
-    name: prometheus-node-exporter
-    enabled: true
-    state: started
+  ansible.builtin.include_tasks: start.yml
+  vars:
+    prometheus_service: prometheus-node-exporter
+    prometheus_port: 9100
