@@ -157,8 +157,9 @@ class Link(asyncio.BufferedProtocol):
         Raises SaslAuthenticationError or BrokerUnreachableError after it has closed the socket.
         """
         from kstore.client.login import VERSION, LoginRequests
+        from kstore.security.sasl import SaslClient
 
-        requests, response = LoginRequests(mechanism, login), None
+        requests, response = LoginRequests(SaslClient(mechanism, login)), None
         try:
             while (request := requests.next_request(response)) is not None:
                 sent_s = self._loop.time()

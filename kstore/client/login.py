@@ -1,14 +1,14 @@
 """The requests of a SASL login, without the socket (KIP-152; SaslClientAuthenticator.java)."""
 
 import math
+from collections.abc import Mapping
 
 from kstore.error_names import error_name
 from kstore.errors import NONE, SaslAuthenticationError
 from kstore.protocol.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
 from kstore.protocol.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
 from kstore.protocol.schema import RequestMessage
-from kstore.security.jaas import Login
-from kstore.security.sasl import SaslClient
+from kstore.security.sasl import OAUTHBEARER, SaslClient
 
 # Version of SaslHandshake and SaslAuthenticate. Kafka has it since 2.2.
 VERSION = 1
@@ -20,9 +20,25 @@ MIN_RENEWAL_INTERVAL_MS = 1000
 LoginResponse = SaslHandshakeResponse | SaslAuthenticateResponse
 
 
+class BearerClient:
+    """The client's side of OAUTHBEARER, whose messages `security/oauth/mechanism.py` shows."""
+
+    mechanism = OAUTHBEARER
+
+    def __init__(self, token: str, extensions: Mapping[str, str]) -> None:
+        self._pairs = {"auth": f"Bearer {token}", **extensions}
+
+    def first_token(self) -> bytes:
+        return ("n,,\1" + "".join(f"{key}={value}\1" for key, value in self._pairs.items()) + "\1").encode()
+
+    def respond(self, token: bytes) -> bytes | None:
+        """A broker that refuses the token sends its error after the client's acknowledgement."""
+        return b"\1" if token else None
+
+
 class LoginRequests:
-    def __init__(self, mechanism: str, login: Login) -> None:
-        self._client = SaslClient(mechanism, login)
+    def __init__(self, client: SaslClient | BearerClient) -> None:
+        self._client = client
         # The time from the last request of the login until the session has to be renewed.
         self.renew_after_s = math.inf
 

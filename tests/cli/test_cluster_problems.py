@@ -4,7 +4,6 @@ import json
 
 import pytest
 
-from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.pool import Pool
 from kstore.cli.terminal.errors import CommandError
 from kstore.protocol.messages.metadata import MetadataRequest
@@ -76,18 +75,6 @@ def test_wait_fails_although_the_isrs_are_whole(kstore, tmp_path, monkeypatch, t
         assert (ran.status, "0 under-replicated" in ran.out) == (3, True)
 
 
-def test_brokers_are_checked_with_a_login_that_only_librdkafka_has(kstore, kstore_cluster, monkeypatch):
-    def refuse(_options):
-        raise CommandError("OAUTHBEARER needs librdkafka")
-
-    monkeypatch.setattr(Pool, "from_options", refuse)
-    words = ("cluster", "status", "--wait", 0, "-b", kstore_cluster.bootstrap_servers)
-    assert kstore(*words).status == 0
-    kstore_cluster.faults.no_answer(api="DescribeConfigs", broker=2, times=None)
-    ran = kstore(*words, "--timeout", 4)
-    assert (ran.status, "Broker silent: broker 2" in ran.out) == (3, True)
-
-
 def test_port_forward_is_not_taken_for_dead_brokers(kstore, kstore_broker):
     kstore_broker.create_topic("orders")
     bootstrap = kstore_broker.bootstrap_servers
@@ -96,25 +83,6 @@ def test_port_forward_is_not_taken_for_dead_brokers(kstore, kstore_broker):
     assert (ran.status, f"Addresses unreachable: broker 1; 127.0.0.1:{port}" in ran.out) == (0, True), ran
     assert ("silent" in ran.out, "not there" in ran.out) == (False, False)
     assert kstore("cluster", "status", "-b", bootstrap, "--wait", 0.1).status == 3
-
-
-@pytest.mark.parametrize(("wait", "expected"), [((), 0), (("--wait", 0), 3)])
-def test_port_forward_after_librdkafka_has_dropped_it(kstore, kstore_broker, monkeypatch, wait, expected):
-    def ask_until_it_fails(connection, admin):
-        while True:
-            metadata(connection, admin)
-
-    metadata = Connection.metadata
-    monkeypatch.setattr(Connection, "metadata", ask_until_it_fails)
-    kstore_broker.create_topic("orders", partitions=2)
-    bootstrap = kstore_broker.bootstrap_servers
-    kstore_broker.advertise("127.0.0.1", free_port())
-    ran = kstore("cluster", "status", "-b", bootstrap, "-X", "metadata.recovery.strategy=none", *wait)
-    assert (ran.status, "Addresses unreachable" in ran.out, "2 partitions: 0 offline" in ran.out) == (
-        expected,
-        True,
-        True,
-    ), ran
 
 
 def test_partitions_are_grouped_by_topic_and_cause(kstore, kstore_cluster):

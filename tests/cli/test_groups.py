@@ -94,7 +94,7 @@ def test_groups_are_listed(kstore: Kstore, bootstrap: str, filled: str, group: s
     commit(bootstrap, group, filled, {0: 1})
     rows = kstore("groups", "list", "--json", "-b", bootstrap).rows
     figures = {"state": "Empty", "type": "Classic", "members": 0, "lag": 19, "uncommitted": 1}
-    assert {"group": group, **figures} in [row | {"type": row["type"].replace("Unknown", "Classic")} for row in rows]
+    assert {"group": group, **figures} in rows
     assert group in kstore("groups", "list", "-b", bootstrap).out
     (described,) = kstore("groups", "describe", group, "--json", "-b", bootstrap).rows
     assert [(each["committed"], each["lag"]) for each in described["offsets"]] == [(1, 9), (None, 10)]
@@ -233,15 +233,15 @@ def test_all_commands_work_with_a_group_of_the_consumer_protocol(
     assert kstore("groups", "delete", group, "-b", bootstrap).status == 0
 
 
-def test_consumer_group_whose_partitions_move_is_rebalancing(kstore: Kstore, kstore_broker: Any) -> None:
+def test_consumer_group_whose_partitions_move_is_reconciling(kstore: Kstore, kstore_broker: Any) -> None:
     kstore_broker.create_topic("t", partitions=2)
     address = kstore_broker.bootstrap_servers
     with GroupClient(kstore_broker.port) as client:
         client.wait_for_coordinator()
         for member_id in "ab":
             client.heartbeat(member_id, 0, **JOIN)
-    assert [row["state"] for row in kstore("groups", "list", "--json", "-b", address).rows] == ["Rebalancing"]
-    assert kstore("groups", "describe", "g", "-b", address).out.startswith("g: Rebalancing, 2 members")
+    assert [row["state"] for row in kstore("groups", "list", "--json", "-b", address).rows] == ["Reconciling"]
+    assert kstore("groups", "describe", "g", "-b", address).out.startswith("g: Reconciling, 2 members")
 
 
 @pytest.mark.parametrize("error", ["NOT_COORDINATOR", "COORDINATOR_LOAD_IN_PROGRESS"])
@@ -252,6 +252,23 @@ def test_offsets_are_reset_while_the_coordinator_moves(kstore: Kstore, new_kstor
         broker.faults.error(error, api=api)
     ran = kstore("groups", "reset-offsets", "g", "--topic", "t", "--to", 1, "--execute", "-b", broker.bootstrap_servers)
     assert (ran.status, broker.committed_offsets("g")) == (0, {("t", 0): 1})
+
+
+@pytest.mark.parametrize("api", ["FindCoordinator", "DescribeGroups", "OffsetFetch", "DeleteGroups"])
+def test_group_is_described_and_deleted_while_its_coordinator_fails(kstore: Kstore, kstore_broker, api: str) -> None:
+    kstore_broker.fill("t", ["a", "b"])
+    commit(address := kstore_broker.bootstrap_servers, "g", "t", {0: 1})
+    kstore_broker.faults.error("COORDINATOR_NOT_AVAILABLE", api=api, times=2)
+    assert committed(kstore, address, "g") == {("t", 0): 1}
+    assert kstore("groups", "delete", "g", "-b", address) == (0, "deleted g\n", "")
+
+
+def test_dead_leader_ends_the_commands_that_need_its_offsets(kstore: Kstore, kstore_broker) -> None:
+    kstore_broker.fill("t", ["a"])
+    commit(address := kstore_broker.bootstrap_servers, "g", "t", {0: 0})
+    kstore_broker.faults.disconnect(api="ListOffsets", times=None)
+    for command in ("topics describe t", "groups describe g", "groups reset-offsets g --all-topics --to end --execute"):
+        assert kstore(*command.split(), "-b", address) == (1, "", "kstore: no leader has sent the offsets of t-0\n")
 
 
 @pytest.mark.parametrize("bootstrap", ["kstore_server", pytest.param("kafka_4", marks=SLOW_KAFKA)], indirect=True)

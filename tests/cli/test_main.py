@@ -79,7 +79,7 @@ def test_unknown_command_gives_one_line(kstore: Kstore) -> None:
 
 def test_missing_client_library_is_reported(kstore: Kstore, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "confluent_kafka", None)
-    ran = kstore("topics", "list")
+    ran = kstore("consume", "t")
     assert ran.status == 1
     assert "pip install confluent-kafka" in ran.err
     assert len(ran.err.splitlines()) == 1

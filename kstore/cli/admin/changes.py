@@ -1,4 +1,4 @@
-"""The changes that the console can make, and some commands too. All functions raise CommandError."""
+"""The changes that commands and the console make to topics and groups. All functions raise CommandError."""
 
 import random
 import time
@@ -6,9 +6,16 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from kstore._native.batches.builder import BatchBuilder
-from kstore.cli.clients.broker_connection import Address
 from kstore.cli.clients.pool import Pool
-from kstore.cli.clients.refusals import PermanentError, TimedOutError, raise_if_refused, reason, refusal
+from kstore.cli.clients.refusals import (
+    NO_SUCH_GROUP,
+    PermanentError,
+    TimedOutError,
+    raise_if_refused,
+    raise_if_topic_refused,
+    reason,
+    refusal,
+)
 from kstore.cli.clients.survey import Survey
 from kstore.cli.inspection.offsets import read_bounds
 from kstore.cli.inspection.records import find_place
@@ -20,10 +27,12 @@ from kstore.error_names import ERROR_CODES, error_codes
 from kstore.errors import TopicAlreadyExistsError
 from kstore.model import JsonObject
 from kstore.protocol.messages.alter_share_group_offsets import AlterShareGroupOffsetsRequest
+from kstore.protocol.messages.create_partitions import CreatePartitionsRequest
 from kstore.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
+from kstore.protocol.messages.delete_groups import DeleteGroupsRequest
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest
 from kstore.protocol.messages.delete_share_group_offsets import DeleteShareGroupOffsetsRequest
-from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest
+from kstore.protocol.messages.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
 from kstore.protocol.messages.offset_commit import OffsetCommitRequest
 from kstore.protocol.messages.offset_delete import OffsetDeleteRequest
 from kstore.protocol.messages.produce import ProduceRequest
@@ -32,7 +41,9 @@ SHARE_OFFSETS_VERSIONS = DELETE_OFFSETS_VERSIONS = range(1)
 PRODUCE_VERSIONS = range(3, 9)
 CREATE_VERSIONS = range(2, 6)
 DELETE_VERSIONS = range(2)
-FIND_VERSIONS = range(3)
+DELETE_TOPICS_VERSIONS = range(1, 6)
+ADD_PARTITIONS_VERSIONS = range(4)
+DELETE_GROUPS_VERSIONS = range(3)
 COMMIT_VERSIONS = range(2, 8)
 ALL_REPLICAS = -1
 HAS_MEMBERS = error_codes("UNKNOWN_MEMBER_ID", "ILLEGAL_GENERATION", "REBALANCE_IN_PROGRESS", "STALE_MEMBER_EPOCH")
@@ -120,6 +131,22 @@ def create_topic(
         raise error(with_topic_key_hint(reason(result.error_code, result.error_message), configs))
 
 
+def add_partitions(pool: Pool, topic: str, count: int) -> None:
+    """`count` is the new total."""
+    asked = CreatePartitionsRequest.CreatePartitionsTopic(name=topic, count=count, assignments=None)
+    request = CreatePartitionsRequest(topics=[asked], timeout_ms=pool.timeout_ms)
+    response = pool.ask_controller(request, ADD_PARTITIONS_VERSIONS, codes=lambda found: [found.results[0].error_code])
+    raise_if_topic_refused(topic, response.results[0])
+
+
+def delete_topics(pool: Pool, topics: Sequence[str]) -> Sequence[DeleteTopicsResponse.DeletableTopicResult]:
+    """The results may have errors."""
+    request = DeleteTopicsRequest(topic_names=list(topics), timeout_ms=pool.timeout_ms)
+    return pool.ask_controller(
+        request, DELETE_TOPICS_VERSIONS, codes=lambda found: [found.responses[0].error_code]
+    ).responses
+
+
 def offsets_before(survey: Survey, keys: Collection[Key], until: RequestedOffset) -> dict[Key, range]:
     """The offsets of each partition before a position. Fails if a partition has no leader, or ends before an offset."""
     bounds = read_bounds(survey, keys)
@@ -188,7 +215,12 @@ def commit_offsets(
         )
         for name, numbers in by_topic(offsets).items()
     ]
-    response = survey.pool.ask(_coordinator(survey, group), kind(group_id=group, topics=topics), COMMIT_VERSIONS)
+    response = survey.pool.ask_coordinator(
+        group,
+        kind(group_id=group, topics=topics),
+        COMMIT_VERSIONS,
+        codes=lambda found: (each.error_code for topic in found.topics for each in topic.partitions),
+    )
     for topic in response.topics:
         for each in topic.partitions:
             if each.error_code in HAS_MEMBERS:
@@ -207,7 +239,9 @@ def set_start_offsets(survey: Survey, share_group: str, offsets: Mapping[Key, in
         )
         for name, numbers in by_topic(offsets).items()
     ]
-    response = survey.pool.ask(_coordinator(survey, share_group), request, SHARE_OFFSETS_VERSIONS)
+    response = survey.pool.ask_coordinator(
+        share_group, request, SHARE_OFFSETS_VERSIONS, codes=lambda found: [found.error_code]
+    )
     raise_if_refused(response, *(each for topic in response.responses for each in topic.partitions))
 
 
@@ -220,8 +254,8 @@ def delete_offsets(survey: Survey, group: str, keys: Collection[Key]) -> None:
         )
         for name, numbers in by_topic(keys).items()
     ]
-    response = survey.pool.ask(
-        _coordinator(survey, group), kind(group_id=group, topics=topics), DELETE_OFFSETS_VERSIONS
+    response = survey.pool.ask_coordinator(
+        group, kind(group_id=group, topics=topics), DELETE_OFFSETS_VERSIONS, codes=lambda found: [found.error_code]
     )
     if response.error_code:
         raise refusal(response.error_code)
@@ -236,11 +270,19 @@ def delete_offsets(survey: Survey, group: str, keys: Collection[Key]) -> None:
 def delete_start_offsets(survey: Survey, share_group: str, topics: Collection[str]) -> None:
     request = DeleteShareGroupOffsetsRequest(group_id=share_group)
     request.topics = [request.DeleteShareGroupOffsetsRequestTopic(topic_name=name) for name in topics]
-    response = survey.pool.ask(_coordinator(survey, share_group), request, DELETE_OFFSETS_VERSIONS)
+    response = survey.pool.ask_coordinator(
+        share_group, request, DELETE_OFFSETS_VERSIONS, codes=lambda found: [found.error_code]
+    )
     raise_if_refused(response, *response.responses)
 
 
-def _coordinator(survey: Survey, group: str) -> Address:
-    found = survey.pool.ask_any(FindCoordinatorRequest(key=group), FIND_VERSIONS)
-    raise_if_refused(found)
-    return Address(found.host, found.port)
+def delete_group(pool: Pool, group: str) -> None:
+    request = DeleteGroupsRequest(groups_names=[group])
+    (result,) = pool.ask_coordinator(
+        group, request, DELETE_GROUPS_VERSIONS, codes=lambda found: [found.results[0].error_code]
+    ).results
+    if result.error_code == ERROR_CODES["NON_EMPTY_GROUP"]:
+        raise PermanentError("has members: stop them first")
+    if result.error_code == ERROR_CODES["GROUP_ID_NOT_FOUND"]:
+        raise CommandError(NO_SUCH_GROUP)
+    raise_if_refused(result)

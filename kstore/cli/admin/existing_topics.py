@@ -1,25 +1,27 @@
 """`--if-not-exists` accepts a topic only if it has the settings that the command names."""
 
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 
+from kstore.cli.clients.pool import RETRY_S, Pool
 from kstore.cli.clients.refusals import NO_SUCH_TOPIC
+from kstore.cli.inspection.configs import read_topic_entries
 from kstore.cli.terminal.errors import CommandError
 from kstore.errors import TopicAlreadyExistsError
 from kstore.log.topic_keys import require_same_settings
 
-RETRY_S = 0.1
 REMEDY = "change the topic with `kstore topics alter` or `reassign`, or leave out what does not matter"
 
 
 def check_existing(
-    topic: str, named: Mapping[str, object], read: Callable[[], Mapping[str, object]], timeout_s: float
+    pool: Pool, topic: str, partitions: int | None, replicas: int | None, configs: Mapping[str, str]
 ) -> None:
-    """`read` returns the present settings, with `partitions` and `replicas`. Raises CommandError."""
-    deadline = time.monotonic() + timeout_s
+    """None accepts any number. Raises CommandError."""
+    named = {"partitions": partitions, "replicas": replicas, **configs}
+    deadline = time.monotonic() + pool.timeout
     while any(value is not None for value in named.values()):
         try:
-            require_same_settings(topic, named, read(), REMEDY)
+            require_same_settings(topic, named, _settings(pool, topic, has_configs=bool(configs)), REMEDY)
             return
         except TopicAlreadyExistsError as error:
             raise CommandError(str(error)) from None
@@ -28,3 +30,10 @@ def check_existing(
             if NO_SUCH_TOPIC not in str(error) or time.monotonic() >= deadline:
                 raise
         time.sleep(RETRY_S)
+
+
+def _settings(pool: Pool, topic: str, *, has_configs: bool) -> dict[str, object]:
+    partitions = pool.metadata([topic]).topics[0].partitions
+    replicas = min((len(each.replica_nodes) for each in partitions), default=0)
+    entries = read_topic_entries(pool, topic) if has_configs else ()
+    return {"partitions": len(partitions), "replicas": replicas, **{each.name: each.value for each in entries}}

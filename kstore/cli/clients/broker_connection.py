@@ -4,7 +4,7 @@ import math
 import socket
 import time
 from contextlib import suppress
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.client.connection import ClientConnection
@@ -14,7 +14,11 @@ from kstore.protocol.messages.api_versions import ApiVersionsRequest
 from kstore.protocol.schema import Message, RequestMessage, ResponseType
 
 if TYPE_CHECKING:
+    from kstore.cli.clients.oauth import OAuthSecurity
+    from kstore.client.login import LoginRequests
     from kstore.security.client_security import ClientSecurity
+
+Security: TypeAlias = "ClientSecurity | OAuthSecurity"
 
 DEFAULT_PORT = 9092
 
@@ -50,7 +54,7 @@ def parse_addresses(bootstrap: str) -> list[Address]:
 class BrokerConnection:
     """A connection to one broker. Raises OSError, CommandError."""
 
-    def __init__(self, address: Address, timeout: float, security: "ClientSecurity | None" = None) -> None:
+    def __init__(self, address: Address, timeout: float, security: "Security | None" = None) -> None:
         self._name = str(address)
         self._renewal_due_s = math.inf
         self._connection = ClientConnection("kstore-cli")
@@ -59,7 +63,7 @@ class BrokerConnection:
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         try:
             if security is not None:
-                self._authenticate(address.host, security)
+                self._authenticate(address.host, security, timeout)
             self.versions = {
                 each.api_key: (each.min_version, each.max_version)
                 for each in self.send(ApiVersionsRequest(), 0).api_keys
@@ -68,25 +72,35 @@ class BrokerConnection:
             self.close()
             raise
 
-    def _authenticate(self, host: str, security: "ClientSecurity") -> None:
+    def _authenticate(self, host: str, security: Security, timeout: float) -> None:
         import ssl
 
-        from kstore.client.login import VERSION, LoginRequests
+        from kstore.client.login import BearerClient, LoginRequests
+        from kstore.security.client_security import ClientSecurity
+        from kstore.security.sasl import SaslClient
         from kstore.security.tls import describe_error
 
         try:
             if security.tls is not None:
                 self._socket = security.tls.wrap_socket(self._socket, server_hostname=host)
-            if security.login is not None:
-                login, response = LoginRequests(security.mechanism, security.login), None
-                began_s = time.monotonic()
-                while (request := login.next_request(response)) is not None:
-                    response = self.send(request, VERSION)
-                self._renewal_due_s = began_s + login.renew_after_s
+            if not isinstance(security, ClientSecurity):
+                self._log_in(LoginRequests(BearerClient(security.tokens.token(timeout), security.tokens.extensions)))
+            elif security.login is not None:
+                self._log_in(LoginRequests(SaslClient(security.mechanism, security.login)))
         except ssl.SSLError as error:
             raise CommandError(f"{self._name}: TLS failed: {describe_error(error)}") from None
         except SaslAuthenticationError as error:
+            if not isinstance(security, ClientSecurity):
+                security.tokens.forget_token()  # The provider may have replaced its keys.
             raise CommandError(f"{self._name}: login failed: {error}") from None
+
+    def _log_in(self, login: "LoginRequests") -> None:
+        from kstore.client.login import VERSION
+
+        began_s, response = time.monotonic(), None
+        while (request := login.next_request(response)) is not None:
+            response = self.send(request, VERSION)
+        self._renewal_due_s = began_s + login.renew_after_s
 
     @property
     def is_session_ending(self) -> bool:

@@ -9,14 +9,16 @@ from kstore.cli.clients.librdkafka_file import LibrdkafkaFile, is_of_librdkafka,
 from kstore.cli.terminal.errors import UsageError
 from kstore.errors import ConfigError
 from kstore.security.client_security import client_security
+from kstore.security.sasl import OAUTHBEARER
 from kstore.security.stores import read_key_store, read_trust_store
 from kstore.security.tls import IDENTIFICATION
 from kstore.server.config.mistakes.values import mistakes_in
 from kstore.server.config.properties_file import Property, read_properties
 
+PROTOCOL = "security.protocol"
 KEYS = (
     "bootstrap.servers",
-    "security.protocol",
+    PROTOCOL,
     "sasl.mechanism",
     "sasl.jaas.config",
     "ssl.key.password",
@@ -57,6 +59,12 @@ class ClientProperties:
             for mistake in mistakes_in([entry for entry in properties if "." in entry.key]):
                 print(f"kstore: {mistake.text}", file=sys.stderr)
             self._settings = {entry.key: entry.value.strip() for entry in properties}
+            if self._settings.get("sasl.mechanism") == OAUTHBEARER and self._settings.get(
+                PROTOCOL, ""
+            ).upper().startswith("SASL"):
+                raise ConfigError(
+                    "for OAUTHBEARER, use the keys of librdkafka instead of Java's (docs/security/oauth.md)"
+                )
             self.security = client_security(self._settings, os.environ)
             self.bootstrap = ",".join(map(str.strip, self._settings.get("bootstrap.servers", "").split(",")))
         except ConfigError as error:
@@ -67,7 +75,7 @@ class ClientProperties:
             print(f"kstore: {path}: these keys have no effect here: {', '.join(unused)}", file=sys.stderr)
 
     def librdkafka_config(self) -> dict[str, str]:
-        config = {"security.protocol": self._settings.get("security.protocol", "PLAINTEXT")}
+        config = {PROTOCOL: self._settings.get(PROTOCOL, "PLAINTEXT")}
         tls, mechanism, login = self.security
         if login is not None:
             config |= {"sasl.mechanism": mechanism, "sasl.username": login.username, "sasl.password": login.password}

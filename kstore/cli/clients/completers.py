@@ -6,12 +6,6 @@ groups come from the broker, which has one second to respond.
 
 import argparse
 import os
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from confluent_kafka.admin import AdminClient
-
-    from kstore.cli.clients.librdkafka import Connection
 
 COMPLETION_TIMEOUT = 1.0
 
@@ -26,23 +20,20 @@ def complete_if_asked(parser: argparse.ArgumentParser) -> None:
 
 
 def complete_topics(prefix: str, parsed_args: argparse.Namespace, **_: object) -> list[str]:
-    connection, admin = ask(parsed_args)
-    return [topic for topic in connection.metadata(admin).topics if topic.startswith(prefix)]
+    from kstore.cli.clients.pool import Pool
+
+    parsed_args.timeout = COMPLETION_TIMEOUT
+    with Pool.from_options(parsed_args) as pool:
+        return [each.name for each in pool.metadata().topics if each.name and each.name.startswith(prefix)]
 
 
 def complete_groups(prefix: str, parsed_args: argparse.Namespace, **_: object) -> list[str]:
-    connection, admin = ask(parsed_args)
-    connection.metadata(admin)
-    found = admin.list_consumer_groups(request_timeout=COMPLETION_TIMEOUT).result()
-    return [group.group_id for group in found.valid if group.group_id.startswith(prefix)]
-
-
-def ask(parsed_args: argparse.Namespace) -> "tuple[Connection, AdminClient]":
-    from kstore.cli.clients.librdkafka import Connection
+    from kstore.cli.clients.survey import short_survey
+    from kstore.cli.inspection.groups import list_groups
 
     parsed_args.timeout = COMPLETION_TIMEOUT
-    connection = Connection(parsed_args)
-    return connection, connection.admin()
+    with short_survey(parsed_args) as survey:
+        return [name for name in list_groups(survey) if name.startswith(prefix)]
 
 
 def add_topic(parser: argparse.ArgumentParser, *, nargs: str | None = None) -> None:

@@ -1,6 +1,6 @@
 """Clients of confluent-kafka, and error messages for their errors.
 
-The extra `cli` installs the library. `kstore log` does not need it.
+The extra `cli` installs the library. Only `produce`, `consume` and `forward` need it.
 """
 
 import argparse
@@ -24,19 +24,16 @@ from kstore.errors.kafka_words import own_words
 from kstore.extras import how_to_install
 
 if TYPE_CHECKING:
-    from concurrent.futures import Future
-
     from confluent_kafka import Consumer, KafkaError, Producer, ShareConsumer
-    from confluent_kafka.admin import AdminClient, ClusterMetadata
+    from confluent_kafka.admin import ClusterMetadata
 
-    Client: TypeAlias = AdminClient | Consumer | Producer
+    Client: TypeAlias = Consumer | Producer
 
 # Configuration of librdkafka. A value is text, a number or a callback.
 ClientConfig: TypeAlias = dict[str, Any]
 Made = TypeVar("Made")
 
 RETRY_S = 0.2
-RENEWAL_S = 1
 # A client with partitions can deadlock when it returns to the bootstrap address (librdkafka's issue 5476).
 NO_REBOOTSTRAP: ClientConfig = {"metadata.recovery.strategy": "none"}
 # Errors that end when a partition has a leader again, or a group its coordinator.
@@ -70,7 +67,6 @@ def confluent_kafka() -> ModuleType:
     """The client library. Raises CommandError if it is not installed."""
     try:
         import confluent_kafka
-        import confluent_kafka.admin
     except ImportError as error:
         cure = how_to_install("cli", "confluent-kafka")
         raise CommandError(f"this command needs confluent-kafka ({error}): {cure}") from None
@@ -99,7 +95,6 @@ class Connection:
         self.last_error: str | None = None
         self.is_refused = False
         self.was_answered = False
-        self._admin: AdminClient | None = None
 
     def config(self, extra: ClientConfig | None = None) -> ClientConfig:
         return {
@@ -132,23 +127,6 @@ class Connection:
             self.last_error = CONNECT_FAILED.sub("", error.str())
             if error.code() in (kinds._SSL, kinds._AUTHENTICATION):
                 self._security_error = self.last_error
-
-    def admin(self) -> "AdminClient":
-        def create(config: ClientConfig) -> "AdminClient":
-            # To librdkafka it is a producer too, and this key is invalid without the other keys of `kstore produce`.
-            return self.kafka.admin.AdminClient(config | {"enable.gapless.guarantee": False})
-
-        self._admin = self._make(create, {})
-        return self._admin
-
-    def result(self, future: "Future[Made]") -> Made:
-        """Waits for a call of the admin client. Without new metadata it would wait for a dead controller."""
-        assert self._admin is not None
-        while True:
-            try:
-                return future.result(RENEWAL_S)
-            except TimeoutError:
-                self._is_answered(self._admin)
 
     def producer(self, config: ClientConfig) -> "Producer":
         return self._make(self.kafka.Producer, NO_REBOOTSTRAP | config)

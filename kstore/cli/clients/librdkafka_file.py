@@ -6,17 +6,19 @@ Unlike Java's properties, such a file is UTF-8, and a backslash in a password is
 import os
 import re
 import ssl
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from kstore.cli.terminal.errors import CommandError
+from kstore.cli.clients.broker_connection import Security
+from kstore.cli.clients.options import ADDRESS_KEYS, SECURITY_KEYS, unsupported_text
+from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import warn
 from kstore.errors import ConfigError
 from kstore.security import jks, stores
 from kstore.security.client_security import PROTOCOLS, ClientSecurity
 from kstore.security.jaas import Login
-from kstore.security.sasl import check_mechanism
+from kstore.security.sasl import OAUTHBEARER, SERVER_MECHANISMS, check_mechanism
 from kstore.security.tls import IDENTIFICATION, TlsConfig
 from kstore.text_file import EncodingError, decode_text
 
@@ -36,9 +38,27 @@ OWN_KEYS = (
     "enable.ssl.",
 )
 JAVA_KEYS = ("sasl.jaas.", "ssl.truststore.", "ssl.keystore.type", "ssl.keystore.key")
-ADDRESS_KEYS = ("metadata.broker.list", "bootstrap.servers")
-# No other keys are passed on, because the group.id in the file of an application would move its offsets.
-SECURITY_KEYS = ("security.protocol", "sasl.", "ssl.", "https.", "enable.sasl.", "enable.ssl.")
+OAUTH = "sasl.oauthbearer."
+# librdkafka's other names for keys.
+ALIASES = {
+    "sasl.mechanisms": "sasl.mechanism",
+    f"{OAUTH}client.credentials.client.id": f"{OAUTH}client.id",
+    f"{OAUTH}client.credentials.client.secret": f"{OAUTH}client.secret",
+}
+# The keys that kstore's own client supports.
+STORE_KEYS = (stores.KEYSTORE, stores.KEYSTORE_PASSWORD, stores.KEY_PASSWORD)
+VERIFICATION = "enable.ssl.certificate.verification"
+PEM_KEYS = tuple(f"ssl.{name}.{form}" for name in ("ca", "certificate", "key") for form in ("location", "pem"))
+TLS_KEYS = (*STORE_KEYS, *PEM_KEYS, IDENTIFICATION, VERIFICATION)
+PASSWORD_KEYS = ("sasl.username", "sasl.password")
+PROVIDER_KEYS = (f"{OAUTH}token.endpoint.url", f"{OAUTH}client.id", f"{OAUTH}client.secret")
+OAUTH_KEYS = (
+    *PROVIDER_KEYS,
+    *(OAUTH + name for name in ("method", "grant.type", "scope", "extensions")),
+    *("https.ca.location", "https.ca.pem"),
+)
+SUPPORTED_KEYS = ("security.protocol", "sasl.mechanism", *TLS_KEYS, *PASSWORD_KEYS, *OAUTH_KEYS)
+EXTENSION = re.compile(r"(?!auth=)([A-Za-z]+)=([ -~]+)")
 
 
 def parse_settings(data: bytes) -> dict[str, str]:
@@ -58,16 +78,11 @@ def is_of_librdkafka(settings: Mapping[str, str]) -> bool:
 class LibrdkafkaFile:
     def __init__(self, path: str, settings: Mapping[str, str]) -> None:
         """Names the keys without effect on standard error."""
-        self._path = path
+        # No other keys are passed on, because the group.id in the file of an application would move its offsets.
         self._config = {key: value for key, value in settings.items() if key.startswith(SECURITY_KEYS)}
         self.bootstrap = next(filter(None, map(settings.get, ADDRESS_KEYS)), "").replace(" ", "")
         if unused := [key for key in settings if key not in self._config and key not in ADDRESS_KEYS]:
             warn(f"{path}: these keys have no effect here: {', '.join(unused)}")
-
-    @property
-    def security(self) -> ClientSecurity:
-        """Raises CommandError for a login that only librdkafka has."""
-        return security_of_librdkafka(self._config, self._path)
 
     def librdkafka_config(self) -> dict[str, str]:
         return dict(self._config)
@@ -89,33 +104,76 @@ def with_jks_as_pem(config: dict[str, str], source: str) -> dict[str, str]:
     return others | {"ssl.key.pem": own.key_pem, "ssl.certificate.pem": own.chain_pem}
 
 
-def security_of_librdkafka(config: Mapping[str, str], source: str) -> ClientSecurity:
-    """The same TLS and login for our own sockets. Raises CommandError that begins with `source`."""
+def security_of_librdkafka(settings: Mapping[str, str], source: str) -> Security:
+    """The same TLS and login for kstore's own client. Later keys win. Raises UsageError that begins with `source`."""
+    config = {ALIASES.get(key, key): value for key, value in settings.items()}
     protocol = config.get("security.protocol", "PLAINTEXT").upper()
+    mechanism = config.get("sasl.mechanism") if protocol.startswith("SASL") else ""
     try:
         if protocol not in PROTOCOLS:
             raise ConfigError(f"security.protocol: {protocol!r} is not one of {', '.join(PROTOCOLS)}")
+        if protocol.startswith("SASL"):
+            mechanism = check_mechanism("sasl.mechanism", mechanism, SERVER_MECHANISMS)
+        if unsupported := [key for key in config if key not in SUPPORTED_KEYS]:
+            raise ConfigError(unsupported_text(unsupported))
         tls = _tls_context(config) if protocol.endswith("SSL") else None
-        if not protocol.startswith("SASL"):
-            return ClientSecurity(tls)
-        mechanism = check_mechanism("sasl.mechanism", config.get("sasl.mechanism") or config.get("sasl.mechanisms"))
+        used = ["security.protocol", *(TLS_KEYS if tls else ())]
+        if mechanism:
+            used += ["sasl.mechanism", *(OAUTH_KEYS if mechanism == OAUTHBEARER else PASSWORD_KEYS)]
+        if unused := [key for key in config if key not in used]:
+            warn(f"{source}: these keys have no effect with {mechanism or protocol}: {', '.join(unused)}")
+        if mechanism == OAUTHBEARER:
+            return _oauth_security(config, tls)
+        if mechanism:
+            return ClientSecurity(tls, mechanism, Login(*_required(config, PASSWORD_KEYS)))
+        return ClientSecurity(tls)
     except ConfigError as error:
-        raise CommandError(f"{source}: {error}") from None
-    return ClientSecurity(tls, mechanism, Login(config.get("sasl.username", ""), config.get("sasl.password", "")))
+        raise UsageError(f"{source}: {error}") from None
+
+
+def _required(config: Mapping[str, str], keys: Sequence[str]) -> list[str]:
+    if missing := [key for key in keys if not config.get(key)]:
+        raise ConfigError(f"the login needs {' and '.join(missing)}")
+    return [config[key] for key in keys]
+
+
+def _oauth_security(config: Mapping[str, str], tls: ssl.SSLContext | None) -> Security:
+    """Raises ConfigError."""
+    from kstore.cli.clients.oauth import OAuthSecurity, TokenSource
+
+    if config.get(f"{OAUTH}method", "").lower() != "oidc":
+        raise ConfigError(f"OAUTHBEARER needs {OAUTH}method=oidc")
+    if (grant := config.get(f"{OAUTH}grant.type", "client_credentials")).lower() != "client_credentials":
+        raise ConfigError(unsupported_text([f"{OAUTH}grant.type={grant}"]))
+    matches = [EXTENSION.fullmatch(each) for each in config.get(f"{OAUTH}extensions", "").split(",") if each]
+    if not all(matches):
+        raise ConfigError(f"{OAUTH}extensions: give NAME=VALUE pairs, separated by commas")
+    url, client_id, secret = _required(config, PROVIDER_KEYS)
+    extensions = {each[1]: each[2] for each in matches if each}
+    provider_tls = TlsConfig(_trusted(config, "https.ca"), warn).client_context()
+    scope = config.get(f"{OAUTH}scope", "")
+    return OAuthSecurity(tls, TokenSource(url, client_id, secret, scope, extensions, provider_tls))
+
+
+def _trusted(config: Mapping[str, str], prefix: str) -> dict[str, str]:
+    """With `probe`, librdkafka searches for the authorities of the system."""
+    text = None if config.get(f"{prefix}.location") == "probe" else _pem(config, prefix)
+    if text == "" and config.get(f"{prefix}.location"):
+        raise ConfigError(f"{prefix}.location: {config[f'{prefix}.location']} contains no certificate")
+    return {stores.TRUSTED: text} if text else {}
 
 
 def _tls_context(config: Mapping[str, str]) -> ssl.SSLContext:
     """Translates to the keys of Java. Raises ConfigError."""
     settings = {
-        **{key: config.get(key) for key in (stores.KEYSTORE, stores.KEYSTORE_PASSWORD, stores.KEY_PASSWORD)},
+        **{key: config.get(key) for key in STORE_KEYS},
         stores.KEY: _pem(config, "ssl.key"),
         stores.CHAIN: _pem(config, "ssl.certificate"),
-        # With `probe`, librdkafka searches for the authorities of the system.
-        "ssl.truststore.certificates": None if config.get("ssl.ca.location") == "probe" else _pem(config, "ssl.ca"),
+        **_trusted(config, "ssl.ca"),
     }
     context = TlsConfig({key: value for key, value in settings.items() if value}, warn).client_context()
-    context.check_hostname = config.get(IDENTIFICATION) != "none"
-    if config.get("enable.ssl.certificate.verification", "").lower() in ("false", "f", "0"):
+    context.check_hostname = config.get(IDENTIFICATION, "").lower() != "none"
+    if config.get(VERIFICATION, "").lower() in ("false", "f", "0"):
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     return context
 

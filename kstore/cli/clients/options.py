@@ -17,6 +17,9 @@ CONFIG_VARIABLE = "KSTORE_CLIENT_CONFIG"
 DEFAULT_TIMEOUT = 10.0
 # A dead leader is replaced when its ZooKeeper session has expired, after 18 s by default.
 DEFAULT_FAILOVER_TIMEOUT = 60.0
+# librdkafka's keys for the address, and the beginnings of its keys for TLS and logins.
+ADDRESS_KEYS = ("metadata.broker.list", "bootstrap.servers")
+SECURITY_KEYS = ("security.protocol", "sasl.", "ssl.", "https.", "enable.sasl.", "enable.ssl.")
 
 
 class DefaultAddress(str):
@@ -26,12 +29,12 @@ class DefaultAddress(str):
 def add_connection(
     parser: argparse.ArgumentParser,
     *,
-    client_options: bool = True,
+    uses_librdkafka: bool = False,
     outlasts_failover: bool = False,
     timeout: float | None = DEFAULT_TIMEOUT,
     timeout_help: str | None = None,
 ) -> None:
-    """Adds the options for the connection. `client_options` adds -X for commands that use librdkafka.
+    """Adds the options for the connection. A command that `uses_librdkafka` accepts all its keys with -X.
 
     A command that `outlasts_failover` waits longer for a new leader, unless --timeout is given.
     """
@@ -56,7 +59,9 @@ def add_connection(
         + (" and for a new leader (default: 60)" if outlasts_failover else ""),
         action=BothTimeouts if outlasts_failover else "store",
     )
-    parser.set_defaults(failover_timeout=DEFAULT_FAILOVER_TIMEOUT if outlasts_failover else 0)
+    parser.set_defaults(
+        failover_timeout=DEFAULT_FAILOVER_TIMEOUT if outlasts_failover else 0, uses_librdkafka=uses_librdkafka
+    )
     group.add_argument(
         *(["--config"] if parser.get_default("config") is None else []),  # see TopicOrClientConfig
         "--command-config",
@@ -66,15 +71,14 @@ def add_connection(
         help="a file with TLS and login settings, written for a Java client or for librdkafka (default:"
         f" ${CONFIG_VARIABLE})",
     )
-    if not client_options:
-        return
     group.add_argument(
         "-X",
         dest="client_options",
         action="append",
         default=[],
         metavar="KEY=VALUE",
-        help="set a librdkafka option, such as security.protocol=SSL",
+        help=f"set {'a librdkafka option' if uses_librdkafka else 'a TLS or login key of librdkafka'}, such as"
+        " security.protocol=SSL",
     )
 
 
@@ -111,6 +115,11 @@ def key_values(words: list[str], option: str) -> dict[str, str]:
     return values
 
 
+def unsupported_text(keys: list[str]) -> str:
+    names = ", ".join(keys)
+    return f"this command does not support {names}; only produce, consume and forward take all keys of librdkafka"
+
+
 def client_properties(
     options: argparse.Namespace, *, is_for_librdkafka: bool
 ) -> "ClientProperties | LibrdkafkaFile | None":
@@ -125,7 +134,7 @@ def client_properties(
 def bootstrap_of(options: argparse.Namespace) -> str:
     """-X wins, as it does within librdkafka."""
     own = key_values(getattr(options, "client_options", []), "-X")
-    if named := own.get("metadata.broker.list") or own.get("bootstrap.servers"):
+    if named := next(filter(None, map(own.get, ADDRESS_KEYS)), None):
         return named
     if isinstance(options.bootstrap_server, DefaultAddress):
         properties = client_properties(options, is_for_librdkafka=False)

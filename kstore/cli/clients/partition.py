@@ -1,11 +1,7 @@
-"""The leader and the replicas of a partition, from either client."""
+"""The leader and the replicas of a partition."""
 
 from collections.abc import Collection
-from typing import TYPE_CHECKING, NamedTuple
-
-if TYPE_CHECKING:
-    from confluent_kafka.admin import TopicMetadata
-
+from typing import NamedTuple
 
 OFFLINE, UNDER_MIN_ISR, SHORT = "offline", "under min ISR", "under-replicated"
 
@@ -40,11 +36,3 @@ class Partition(NamedTuple):
         if len(self.isr) < min(min_isr, len(self.replicas) - (0 if has_older_leader else len(self.copying))):
             return UNDER_MIN_ISR
         return SHORT if self.lacks_replicas else None
-
-
-def partitions_of(topic: "TopicMetadata") -> list[Partition]:
-    """From the metadata of librdkafka."""
-    return [
-        Partition(topic.topic, index, each.leader if each.leader >= 0 else None, list(each.replicas), list(each.isrs))
-        for index, each in sorted(topic.partitions.items())
-    ]

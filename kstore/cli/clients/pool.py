@@ -3,30 +3,42 @@
 import argparse
 import time
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
-from kstore.cli.clients.broker_connection import Address, BrokerConnection, parse_addresses
-from kstore.cli.clients.options import bootstrap_of, client_properties, key_values
+from kstore.cli.clients.broker_connection import Address, BrokerConnection, Security, parse_addresses
+from kstore.cli.clients.options import (
+    ADDRESS_KEYS,
+    SECURITY_KEYS,
+    bootstrap_of,
+    client_properties,
+    key_values,
+    unsupported_text,
+)
 from kstore.cli.clients.refusals import (
+    NO_COORDINATOR,
     NO_SUCH_TOPIC,
     NOT_CONTROLLER,
     UNKNOWN_TOPIC,
+    ProviderError,
     TimedOutError,
     no_broker_text,
     reason,
+    refusal,
 )
 from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.error_names import error_codes
+from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest
 from kstore.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from kstore.protocol.schema import RequestMessage, ResponseType
 
-if TYPE_CHECKING:
-    from kstore.security.client_security import ClientSecurity
-
 MAX_IDLE = 4
 METADATA_VERSIONS = range(4, 11)
+FIND_VERSIONS = range(3)
+GROUP_KEY, TRANSACTION_KEY = 0, 1
 RETRY_S = 0.1
+NOT_YET = NO_COORDINATOR | error_codes("CONCURRENT_TRANSACTIONS")
 
 
 class NoResponseError(CommandError):
@@ -37,14 +49,29 @@ class SilenceError(NoResponseError):
     """The broker has accepted the connection, but has not responded to the request."""
 
 
-def is_security_key(key: str) -> bool:
-    return "ssl." in key or key.startswith(("security.", "sasl."))
+def _security_of(options: argparse.Namespace) -> "Security | None":
+    """-X wins over the file. Raises UsageError."""
+    own = key_values(getattr(options, "client_options", []), "-X")
+    others = [key for key in own if key not in ADDRESS_KEYS and not key.startswith(SECURITY_KEYS)]
+    if others and not options.uses_librdkafka:
+        raise UsageError(f"-X: {unsupported_text(others)}")
+    own = {key: value for key, value in own.items() if key.startswith(SECURITY_KEYS)}
+    properties = client_properties(options, is_for_librdkafka=bool(own))
+    if properties is None and not own:
+        return None
+    from kstore.cli.clients.client_config import ClientProperties
+    from kstore.cli.clients.librdkafka_file import security_of_librdkafka
+
+    if isinstance(properties, ClientProperties) and not own:
+        return properties.security
+    source = " or ".join(filter(None, [options.client_config, "-X" if own else None]))
+    return security_of_librdkafka((properties.librdkafka_config() if properties else {}) | own, source)
 
 
 class Pool:
     """`known` has the last address of each broker that was ever in the metadata."""
 
-    def __init__(self, bootstrap: str, timeout: float, security: "ClientSecurity | None" = None) -> None:
+    def __init__(self, bootstrap: str, timeout: float, security: "Security | None" = None) -> None:
         self.bootstrap = bootstrap
         self.timeout = timeout
         self.known: dict[int, Address] = {}
@@ -54,17 +81,10 @@ class Pool:
 
     @classmethod
     def from_options(cls, options: argparse.Namespace) -> Self:
-        """Raises CommandError for settings that only librdkafka can use."""
-        properties = client_properties(options, is_for_librdkafka=False)
-        own = key_values(getattr(options, "client_options", []), "-X")
-        security: ClientSecurity | None
-        if any(map(is_security_key, own)):
-            from kstore.cli.clients.librdkafka_file import security_of_librdkafka
-
-            security = security_of_librdkafka((properties.librdkafka_config() if properties else {}) | own, "-X")
-        else:
-            security = None if properties is None else properties.security
-        return cls(bootstrap_of(options), options.timeout, security)
+        """Raises UsageError for settings that only librdkafka can use. All pools of a command share one token."""
+        if not hasattr(options, "client_security"):
+            options.client_security = _security_of(options)
+        return cls(bootstrap_of(options), options.timeout, options.client_security)
 
     @property
     def last_responder(self) -> Address:
@@ -121,7 +141,7 @@ class Pool:
     ) -> ResponseType:
         """Asks the brokers in turn, the last responsive one first. Raises CommandError, at once if it is `final`."""
         failure: CommandError = NoResponseError("no address is given")
-        final = (UsageError, *final)
+        final = (UsageError, ProviderError, *final)
         for address in dict.fromkeys([*self._first, *self.known.copy().values()]):
             try:
                 response = self.ask(address, request, versions)
@@ -163,6 +183,34 @@ class Pool:
                         return response
                 except NoResponseError as error:
                     failure = TimedOutError(f"the controller {error}")
+            if time.monotonic() > deadline:
+                raise failure
+            time.sleep(RETRY_S)
+
+    def ask_coordinator(
+        self,
+        key: str,
+        request: RequestMessage[ResponseType],
+        versions: range,
+        *,
+        codes: Callable[[ResponseType], Iterable[int]],
+        key_type: int = GROUP_KEY,
+    ) -> ResponseType:
+        """As `ask_controller`, while the coordinator of a group or a transaction is dead, moves or is busy."""
+        deadline = time.monotonic() + self.timeout
+        while True:
+            found = self.ask_any(FindCoordinatorRequest(key=key, key_type=key_type), FIND_VERSIONS)
+            if found.error_code:
+                failure = refusal(found.error_code, found.error_message)
+                if found.error_code not in NO_COORDINATOR:
+                    raise failure
+            else:
+                try:
+                    response = self.ask(Address(found.host, found.port), request, versions)
+                    if not any(code in NOT_YET for code in codes(response)) or time.monotonic() > deadline:
+                        return response
+                except NoResponseError as error:
+                    failure = TimedOutError(f"the coordinator {error}")
             if time.monotonic() > deadline:
                 raise failure
             time.sleep(RETRY_S)

@@ -4,10 +4,11 @@ from typing import Protocol
 
 from kstore import errors
 from kstore.cli.terminal.errors import CommandError
-from kstore.error_names import error_codes, error_name
+from kstore.error_names import ERROR_CODES, error_codes, error_name
 from kstore.errors.kafka_words import own_words
 
 NO_SUCH_TOPIC = "there is no such topic; `kstore topics list` shows all topics"
+NO_SUCH_GROUP = "there is no such group; `kstore groups list` shows all groups"
 UNKNOWN_TOPIC = errors.UnknownTopicOrPartitionError.code
 NOT_CONTROLLER = errors.NotControllerError.code
 DENIALS = (
@@ -26,6 +27,7 @@ PERMANENT = error_codes(
     "POLICY_VIOLATION",
     "UNSUPPORTED_VERSION",
 )
+NO_COORDINATOR = error_codes("COORDINATOR_LOAD_IN_PROGRESS", "COORDINATOR_NOT_AVAILABLE", "NOT_COORDINATOR")
 UNCONFIRMED = error_codes("REQUEST_TIMED_OUT", "NOT_ENOUGH_REPLICAS_AFTER_APPEND")
 # Messages for error codes without one in the response (Errors.java).
 REASONS = {
@@ -33,8 +35,11 @@ REASONS = {
     errors.RequestTimedOutError.code: "no result within --timeout; the change may still happen",
     errors.InvalidTopicError.code: "invalid topic name",
     errors.TopicAuthorizationError.code: "not authorized",
+    errors.GroupAuthorizationError.code: "not authorized",
+    ERROR_CODES["TRANSACTIONAL_ID_AUTHORIZATION_FAILED"]: "not authorized",
     errors.ClusterAuthorizationError.code: "not authorized",
     errors.InvalidReplicaAssignmentError.code: "invalid replica assignment",
+    **dict.fromkeys(NO_COORDINATOR, "no coordinator is ready; see `kstore cluster status`"),
     NOT_CONTROLLER: "the broker is not the controller",
     errors.ReassignmentInProgressError.code: "a reassignment is in progress",
     errors.PreferredLeaderNotAvailableError.code: "its preferred replica is not live or not in sync",
@@ -54,6 +59,10 @@ class TimedOutError(CommandError):
 
 class DeniedError(PermanentError):
     """The client lacks a permission."""
+
+
+class ProviderError(CommandError):
+    """The OAuth provider has sent no token, so it is no use to try another broker."""
 
 
 def reason(code: int, message: str | None) -> str:
@@ -81,6 +90,13 @@ def raise_if_refused(*results: HasError) -> None:
     for result in results:
         if result.error_code:
             raise refusal(result.error_code, result.error_message)
+
+
+def raise_if_topic_refused(topic: str, result: HasError) -> None:
+    if result.error_code == UNKNOWN_TOPIC:
+        raise CommandError(f"{topic}: {NO_SUCH_TOPIC}")
+    if result.error_code:
+        raise refusal(result.error_code, result.error_message, topic)
 
 
 def security_hint(bootstrap: str) -> str | None:

@@ -3,7 +3,7 @@
 import argparse
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from copy import copy
 
 from kstore.cli.clients.broker_connection import Address, UnsupportedRequestError
@@ -113,25 +113,25 @@ class Survey:
                 led.setdefault(leader, []).append(key)
         return list(self.ask_each({id: request_for(by_topic(own)) for id, own in led.items()}, versions).values())
 
-
-@contextmanager
-def short_survey(options: argparse.Namespace, topics: Sequence[str] | None = None) -> Iterator[Survey]:
-    """A survey that does not wait long for a silent broker. Raises CommandError."""
-    with Pool.from_options(options) as pool:
-        if pool.timeout is DEFAULT_TIMEOUT:  # by identity, because --timeout 10 is equal to it
-            pool.timeout = OPTIONAL_TIMEOUT_S
-        yield Survey(pool, topics)
-
-
-@contextmanager
-def optional_survey(options: argparse.Namespace, what: str) -> Iterator[Survey | None]:
-    """For columns that a list can do without. The reasons for missing values go to standard error."""
-    with ExitStack() as stack:
-        try:
-            survey: Survey | None = stack.enter_context(short_survey(options))
-        except CommandError as error:
-            warn(f"{what} are unknown: {error}")
-            survey = None
-        yield survey
-        for notice in sorted(survey.notices if survey else ()):
+    def warn_of_notices(self) -> None:
+        for notice in sorted(self.notices):
             warn(notice)
+
+
+@contextmanager
+def short_timeout(pool: Pool) -> Iterator[None]:
+    """One silent broker does not hold up the command for long, unless --timeout says so."""
+    timeout = pool.timeout
+    if timeout is DEFAULT_TIMEOUT:  # by identity, because --timeout 10 is equal to it
+        pool.timeout = OPTIONAL_TIMEOUT_S
+    try:
+        yield
+    finally:
+        pool.timeout = timeout
+
+
+@contextmanager
+def short_survey(options: argparse.Namespace) -> Iterator[Survey]:
+    """A survey that does not wait long for a silent broker. Raises CommandError."""
+    with Pool.from_options(options) as pool, short_timeout(pool):
+        yield Survey(pool)

@@ -65,7 +65,7 @@ def add_commands(commands: Commands) -> None:
     for parser in (listing, add, delete):
         add_selection(parser, is_complete=parser is add)
         add_json(parser)
-        add_connection(parser, client_options=False)
+        add_connection(parser)
 
 
 def add_selection(parser: argparse.ArgumentParser, *, is_complete: bool) -> None:

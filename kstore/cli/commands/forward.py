@@ -43,7 +43,7 @@ def add_commands(commands: Commands) -> None:
         help="send nothing, but move the forwarder to this offset of the log, which skips or repeats records",
     )
     timeout_help = "fail if nothing has succeeded for so many seconds (default: never while following, otherwise 60)"
-    add_connection(parser, timeout=None, timeout_help=timeout_help)
+    add_connection(parser, uses_librdkafka=True, timeout=None, timeout_help=timeout_help)
 
 
 def run(options: argparse.Namespace) -> int:

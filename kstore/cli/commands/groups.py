@@ -2,17 +2,13 @@
 
 import argparse
 import sys
-from contextlib import closing
-from enum import Enum
-from functools import partial
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.cli.clients.completers import complete_groups
-from kstore.cli.clients.librdkafka import Connection
-from kstore.cli.clients.offsets import bounds, chosen_partitions, offsets_of_time
 from kstore.cli.clients.options import add_connection
-from kstore.cli.clients.partition import partitions_of
-from kstore.cli.clients.reader import READER_CONFIG, Reader
+from kstore.cli.clients.refusals import NO_SUCH_GROUP, DeniedError
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.output import (
@@ -34,17 +30,13 @@ from kstore.cli.terminal.places import (
     parse_topic,
     require,
     require_first_offsets,
-    resolve,
 )
 from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.model import JsonObject
 
 if TYPE_CHECKING:
-    from confluent_kafka import KafkaError
-    from confluent_kafka.admin import AdminClient, ConsumerGroupDescription, ConsumerGroupListing, MemberDescription
-
-    from kstore.cli.inspection.groups import Member
-
+    from kstore.cli.clients.survey import Survey
+    from kstore.cli.inspection.groups import Group, Member
 
 LIST_COLUMNS = (
     Column("GROUP", "group"),
@@ -80,8 +72,6 @@ PLAN_COLUMNS = (
     Column("COMMITTED", "committed", right=True),
     Column("NEW", "new", right=True),
 )
-
-NO_SUCH_GROUP = "there is no such group; `kstore groups list` shows all groups"
 
 DELETE_EXAMPLES = """
 kstore groups delete billing
@@ -195,166 +185,98 @@ def add_groups(parser: argparse.ArgumentParser, count: str = "+") -> None:
     parser.add_argument("groups", metavar="GROUP", nargs=count).completer = complete_groups  # type: ignore[attr-defined]
 
 
-def connect(options: argparse.Namespace) -> "tuple[Connection, AdminClient]":
-    """A connected client, so that an unreachable broker is reported at once."""
-    connection = Connection(options)
-    admin = connection.admin()
-    connection.metadata(admin)
-    return connection, admin
+@contextmanager
+def connect(options: argparse.Namespace, topics: list[str] | None = None) -> "Iterator[Survey]":
+    from kstore.cli.clients.pool import Pool
+    from kstore.cli.clients.survey import Survey
+
+    with Pool.from_options(options) as pool:
+        yield Survey(pool, topics)
 
 
-def state_name(state: Enum) -> str:
-    """A state with the name that Kafka's tools use: PREPARING_REBALANCING becomes PreparingRebalancing."""
-    name = getattr(state, "name", None) or str(state)
-    return "".join(word.capitalize() for word in name.split("_"))
+def find_group(survey: "Survey", name: str) -> "Group":
+    from kstore.cli.inspection.groups import read_group
 
-
-def group_state(group: "ConsumerGroupDescription | ConsumerGroupListing") -> str:
-    """librdkafka has no names for the states Assigning and Reconciling of the consumer protocol."""
-    state = state_name(group.state)
-    return "Rebalancing" if state == "Unknown" and state_name(group.type) == "Consumer" else state
+    try:
+        return read_group(survey, name)
+    except CommandError as error:
+        raise CommandError(f"{name}: {error}") from None
 
 
 # --- list, describe ---
 
 
 def run_list(options: argparse.Namespace) -> int:
-    """librdkafka reads the list, because -X may have a login that only it knows."""
-    from kstore.cli.clients.survey import optional_survey
-    from kstore.cli.inspection.groups import SHARE, read_groups
+    from kstore.cli.clients.survey import short_timeout
+    from kstore.cli.inspection.groups import read_groups
     from kstore.cli.inspection.offsets import read_bounds
 
-    connection, admin = connect(options)
-    with connection.errors():
-        found = admin.list_consumer_groups(request_timeout=connection.timeout).result()
-    if found.errors:
-        raise CommandError(f"the groups of a broker cannot be listed: {connection.explain(found.errors[0])}")
-    figures: dict[str, JsonObject] = {}
-    with optional_survey(options, "members and lags") as survey:
-        if survey is not None:
-            groups = read_groups(survey)
-            offsets = read_bounds(survey, {key for each in groups.values() for key in each.partitions})
-            figures = {name: each.row(offsets) for name, each in groups.items()}
-    shared = {name: row for name, row in figures.items() if row["type"] == SHARE}
-    unknown = dict.fromkeys(column.key for column in LIST_COLUMNS)
-    rows = [
-        figures.get(group.group_id, unknown)
-        | {"group": group.group_id, "state": group_state(group), "type": state_name(group.type)}
-        for group in found.valid
-        if group.group_id not in shared
-    ]
-    print_table(
-        LIST_COLUMNS, sorted([*rows, *shared.values()], key=lambda row: str(row["group"])), as_json=options.json
-    )
-    offsets_topic = connection.metadata(admin).topics.get(GROUPS_TOPIC)
-    if offsets_topic is not None and any(each.leader is None for each in partitions_of(offsets_topic)):
+    with connect(options) as survey:
+        groups = read_groups(survey).values()
+        with short_timeout(survey.pool):
+            offsets = read_bounds(survey, {key for each in groups for key in each.partitions})
+    survey.warn_of_notices()
+    print_table(LIST_COLUMNS, [each.row(offsets) for each in groups], as_json=options.json)
+    if not survey.has_all_groups:
         raise CommandError("the list is incomplete until all groups have a coordinator; see `kstore cluster status`")
     return 0
 
 
 def run_describe(options: argparse.Namespace) -> int:
-    from kstore.cli.admin.share_groups import find_share_group
-
-    connection, admin = connect(options)
-    for number, name in enumerate(options.groups):
-        group = describe(connection, admin, name)
-        state = group_state(group)
-        if shared := find_share_group(options, name) if state == "Dead" else None:
-            members = [member_row(member, None) for member in shared.group.members or ()]
-            state, offsets = shared.group.state, shared.offsets
-        else:
-            members = [member_row(member_of(each), each.group_instance_id) for each in group.members]
-            offsets = [] if options.members and not options.json else offset_rows(connection, admin, name, group)
-        if state == "Dead" and not offsets:
-            raise CommandError(f"{name}: {NO_SUCH_GROUP}")
-        if options.json or not options.members:
-            offsets = with_lag_ages(options, offsets)
-        if options.json:
-            assignor = group.partition_assignor or None
-            row = {"group": name, "state": state, "assignor": assignor, "members": members, "offsets": offsets}
-            print_json(row)
-            continue
-        if number:
-            print()
-        counted = count_text(len(members), "member")
-        print(f"{heading(name, sys.stdout)}: {state}, {counted}")
-        if options.members:
-            print_table(MEMBER_COLUMNS, members)
-        else:
-            print_table(SHARE_COLUMNS if shared else OFFSET_COLUMNS, offsets)
+    with connect(options) as survey:
+        for number, name in enumerate(options.groups):
+            group = find_group(survey, name)
+            if group.is_missing:
+                raise CommandError(f"{name}: {NO_SUCH_GROUP}")
+            if number and not options.json:
+                print()
+            print_group(survey, options, group)
     return 0
 
 
-def with_lag_ages(options: argparse.Namespace, rows: list[JsonObject]) -> list[JsonObject]:
-    from kstore.cli.clients.refusals import DeniedError
-    from kstore.cli.clients.survey import short_survey
-    from kstore.cli.inspection.group_times import read_lag_ages_ms
-    from kstore.cli.inspection.offsets import read_bounds
+def print_group(survey: "Survey", options: argparse.Namespace, group: "Group") -> None:
+    from kstore.cli.inspection.groups import SHARE
 
-    ages: dict[Key, int] = {}
-    if behind := {(row["topic"], row["partition"]): row["committed"] or 0 for row in rows if row["lag"]}:
-        try:
-            with short_survey(options, sorted({topic for topic, _ in behind})) as survey:
-                offsets = {key: each.within(behind[key]) for key, each in read_bounds(survey, behind).items()}
-                ages = read_lag_ages_ms(survey, offsets)
-        except DeniedError:
-            pass  # A user who only monitors may not read the records.
-        except CommandError as error:
-            warn(f"the age of the lag is unknown: {error}")
-    return [row | {"lag_age_ms": ages.get((row["topic"], row["partition"]))} for row in rows]
+    members = [member_row(each) for each in group.members or ()]
+    offsets = offset_rows(survey, group) if options.json or not options.members else []
+    if options.json:
+        row = {"group": group.name, "state": group.state, "assignor": group.assignor or None}
+        print_json({**row, "members": members, "offsets": offsets})
+        return
+    print(f"{heading(group.name, sys.stdout)}: {group.state}, {count_text(len(members), 'member')}")
+    if options.members:
+        print_table(MEMBER_COLUMNS, members)
+    else:
+        print_table(SHARE_COLUMNS if group.type == SHARE else OFFSET_COLUMNS, offsets)
 
 
-def describe(connection: Connection, admin: "AdminClient", name: str) -> "ConsumerGroupDescription":
-    def ask() -> "ConsumerGroupDescription":
-        return admin.describe_consumer_groups([name], request_timeout=connection.timeout)[name].result()
-
-    return connection.at_coordinator(name, ask)
-
-
-def member_of(member: "MemberDescription") -> "Member":
-    from kstore.cli.inspection.groups import Member
-
-    assigned = member.assignment.topic_partitions if member.assignment else []
-    return Member(member.member_id, member.client_id, member.host, [(each.topic, each.partition) for each in assigned])
-
-
-def member_row(member: "Member", instance_id: str | None) -> JsonObject:
+def member_row(member: "Member") -> JsonObject:
     return {
         "member": member.id,
-        "instance": instance_id,
+        "instance": member.instance,
         "client": member.client,
         "host": member.host,
         "partitions": sorted(f"{topic}-{number}" for topic, number in member.partitions),
     }
 
 
-def committed_offsets(connection: Connection, admin: "AdminClient", group: str) -> dict[Key, int]:
-    """A consumer asks, because librdkafka's admin client crashes if the coordinator moves during the request."""
-    topics = connection.metadata(admin).topics
-    asked = [connection.kafka.TopicPartition(name, number) for name in topics for number in topics[name].partitions]
-    # With read_committed it would wait for open transactions that have offsets of the group.
-    config = {"group.id": group, "enable.auto.commit": False, "isolation.level": "read_uncommitted"}
-    with closing(connection.consumer(config)) as consumer:
-        found = connection.at_coordinator(group, lambda: consumer.committed(asked, connection.timeout)) if asked else []
-    for one in found:
-        if one.error is not None and one.error.code() != connection.kafka.KafkaError.UNKNOWN_TOPIC_OR_PART:
-            raise CommandError(f"{group}: the offset of {one.topic}-{one.partition}: {connection.explain(one.error)}")
-    return {(one.topic, one.partition): one.offset for one in found if one.offset >= 0}
+def offset_rows(survey: "Survey", group: "Group") -> list[JsonObject]:
+    """The rows whose sum `groups list` and the console show, with the age of each lag."""
+    from kstore.cli.clients.survey import short_timeout
+    from kstore.cli.inspection.group_times import read_lag_ages_ms
+    from kstore.cli.inspection.offsets import read_bounds
 
-
-def offset_rows(
-    connection: Connection, admin: "AdminClient", name: str, group: "ConsumerGroupDescription"
-) -> list[JsonObject]:
-    """The rows whose sum `groups list` and the console show."""
-    from kstore.cli.inspection.groups import Group
-
-    members = [member_of(each) for each in group.members]
-    committed = committed_offsets(connection, admin, name)
-    figures = Group(name, group.coordinator.id, group_state(group), state_name(group.type), members, committed)
-    topics = {topic: partitions_of(each) for topic, each in connection.metadata(admin).topics.items()}
-    figures.find_partitions(topics)
-    led = [(topic, number) for topic, number in figures.partitions if topics[topic][number].leader is not None]
-    return figures.partition_rows(bounds(connection, admin, led))
+    bounds, committed = read_bounds(survey, group.partitions, needs_leaders=True), group.committed or {}
+    behind = {key: each.within(committed.get(key, 0)) for key, each in bounds.items() if group.lag_of(key, bounds)}
+    ages: dict[Key, int] = {}
+    try:
+        with short_timeout(survey.pool):
+            ages = read_lag_ages_ms(survey.aside(), behind)
+    except DeniedError:
+        pass  # A user who only monitors may not read the records.
+    except CommandError as error:
+        warn(f"the age of the lag is unknown: {error}")
+    return [row | {"lag_age_ms": ages.get((row["topic"], row["partition"]))} for row in group.partition_rows(bounds)]
 
 
 # --- reset-offsets ---
@@ -368,31 +290,26 @@ class Move(NamedTuple):
 
 
 def run_reset(options: argparse.Namespace) -> int:
-    from kstore.cli.admin.share_groups import find_share_group, reset_share_group
     from kstore.cli.clients.group_protocols import require_share_groups
 
     if (options.to is None) == (options.by is None):
         raise UsageError("give either --to or --by")
     if bool(options.topic) == options.all_topics:
         raise UsageError("give either --topic or --all-topics")
-    connection, admin = connect(options)
-    if options.share:
-        require_share_groups(options, options.group)
-    committed = committed_offsets(connection, admin, options.group)
-    if shared := None if committed else find_share_group(options, options.group):
-        committed = shared.group.committed or {}
-    partitions = sorted(committed)
-    if options.topic:
-        partitions = [
-            found for text in options.topic for found in chosen_partitions(connection, admin, *parse_topic(text))
-        ]
-    if not partitions:
-        raise CommandError(f"{options.group} has committed no offsets; name a topic with --topic")
-    moves = plan(connection, admin, options, partitions, committed)
-    if options.execute and (shared or options.share):
-        reset_share_group(options, options.group, {(move.topic, move.partition): move.new for move in moves})
-    elif options.execute:
-        execute(connection, admin, options.group, moves)
+    with connect(options) as survey:
+        if options.share:
+            require_share_groups(options, options.group)
+        group = find_group(survey, options.group)
+        committed = group.committed or {}
+        partitions = [key for text in options.topic for key in survey.chosen(*parse_topic(text))]
+        if options.all_topics:
+            partitions = sorted(committed.keys() & survey.partitions.keys())
+        if not partitions:
+            raise CommandError(f"{options.group} has committed no offsets; name a topic with --topic")
+        new = plan(survey, options, partitions, committed)
+        if options.execute:
+            execute(survey, group, new, as_share_group=options.share)
+    moves = [Move(*key, committed.get(key), new[key]) for key in partitions]
     rows = [move._asdict() | {"executed": options.execute} for move in moves]
     print_table(PLAN_COLUMNS, rows, as_json=options.json)
     if not options.execute and not options.json:
@@ -401,44 +318,29 @@ def run_reset(options: argparse.Namespace) -> int:
 
 
 def plan(
-    connection: Connection,
-    admin: "AdminClient",
-    options: argparse.Namespace,
-    partitions: list[Key],
-    committed: dict[Key, int],
-) -> list[Move]:
-    if options.to is not None and options.to.counts_from_end:
-        with closing(connection.consumer(READER_CONFIG)) as consumer:
-            new = Reader(connection, consumer).offsets_of_last(-options.to.number, partitions)
-    elif options.to is not None:
-        known = bounds(connection, admin, partitions)
-        new = resolve(known, options.to, partial(offsets_of_time, connection, admin, partitions))
-    else:
-        known = bounds(connection, admin, partitions)
-        require_first_offsets(known)
-        new = {key: bound.within(committed.get(key, bound.first_offset) + options.by) for key, bound in known.items()}
-    require(partitions, new, ARCHIVE_HINT)
-    return [Move(*key, committed.get(key), new[key]) for key in partitions]
+    survey: "Survey", options: argparse.Namespace, partitions: list[Key], committed: dict[Key, int]
+) -> dict[Key, int]:
+    from kstore.cli.inspection.offsets import read_bounds
+    from kstore.cli.inspection.records import find_place
+
+    bounds = read_bounds(survey, partitions, needs_leaders=True)
+    require(partitions, bounds, ARCHIVE_HINT)
+    if options.to is not None:
+        return find_place(survey, bounds, options.to)
+    require_first_offsets(bounds)
+    return {key: each.within(committed.get(key, each.first_offset) + options.by) for key, each in bounds.items()}
 
 
-def execute(connection: Connection, admin: "AdminClient", group: str, moves: list[Move]) -> None:
-    kafka = connection.kafka
-    members = describe(connection, admin, group).members
-    if members:
-        has = count_text(len(members), "member")
-        raise CommandError(f"{group} has {has}: stop them first, because offsets can only be reset for an empty group")
-    offsets = [kafka.TopicPartition(move.topic, move.partition, move.new) for move in moves]
-    request = [kafka.ConsumerGroupTopicPartitions(group, offsets)]
+def execute(survey: "Survey", group: "Group", offsets: dict[Key, int], *, as_share_group: bool) -> None:
+    from kstore.cli.admin.changes import commit_offsets, set_start_offsets
+    from kstore.cli.inspection.groups import SHARE
 
-    def commit() -> None:
-        futures = admin.alter_consumer_group_offsets(request, request_timeout=connection.timeout)
-        for found in futures[group].result().topic_partitions:
-            if found.error is not None and connection.is_failover_error(found.error):
-                raise kafka.KafkaException(found.error)
-            if found.error is not None:
-                raise CommandError(f"{group}: {found.topic}-{found.partition}: {found.error.str()}")
-
-    connection.at_coordinator(group, commit)
+    if group.members:
+        has = count_text(len(group.members), "member")
+        raise CommandError(
+            f"{group.name} has {has}: stop them first, because offsets can only be reset for an empty group"
+        )
+    (set_start_offsets if as_share_group or group.type == SHARE else commit_offsets)(survey, group.name, offsets)
 
 
 # --- delete ---
@@ -472,13 +374,11 @@ def print_result(options: argparse.Namespace, group: str, result: str, text: str
 
 def idle_groups(options: argparse.Namespace) -> list[str]:
     """Among the named groups, or among all."""
-    from kstore.cli.clients.pool import Pool
-    from kstore.cli.clients.survey import Survey
     from kstore.cli.inspection.group_times import find_idle_groups
     from kstore.cli.inspection.groups import read_groups, require_all_groups
 
-    with Pool.from_options(options) as pool:
-        groups = read_groups(survey := Survey(pool))
+    with connect(options) as survey:
+        groups = read_groups(survey)
         require_all_groups(survey)
         if missing := set(options.groups) - groups.keys():
             raise CommandError(f"{min(missing)}: {NO_SUCH_GROUP}")
@@ -490,53 +390,45 @@ def idle_groups(options: argparse.Namespace) -> list[str]:
 
 def delete_topic_offsets(options: argparse.Namespace) -> int:
     from kstore.cli.admin.changes import delete_offsets, delete_start_offsets
-    from kstore.cli.clients.pool import Pool
-    from kstore.cli.clients.survey import Survey
-    from kstore.cli.inspection.groups import SHARE, read_groups
+    from kstore.cli.inspection.groups import SHARE, read_group
 
-    wanted, status = list(map(parse_topic, options.topic)), 0
+    def delete(name: str) -> str:
+        group = read_group(survey, name)
+        if group.is_missing:
+            raise CommandError(NO_SUCH_GROUP)
+        if group.type != SHARE:
+            delete_offsets(survey, name, keys)
+        elif any(numbers for _, numbers in wanted):
+            raise CommandError("a share group can only forget whole topics, so leave out the partitions")
+        else:
+            delete_start_offsets(survey, name, topics)
+        return f"deleted the offsets of {name} for {', '.join(options.topic)}"
+
+    wanted = list(map(parse_topic, options.topic))
     topics = sorted({topic for topic, _ in wanted})
-    with Pool.from_options(options) as pool:
-        survey = Survey(pool, topics)
+    with connect(options, topics) as survey:
         keys = sorted({key for each in wanted for key in survey.chosen(*each)})
-        for name in options.groups:
-            try:
-                group = read_groups(survey, name).get(name)
-                if group is None and survey.has_all_groups:
-                    raise CommandError(NO_SUCH_GROUP)
-                if group is None or group.type != SHARE:
-                    delete_offsets(survey, name, keys)
-                elif any(numbers for _, numbers in wanted):
-                    raise CommandError("a share group can only forget whole topics, so leave out the partitions")
-                else:
-                    delete_start_offsets(survey, name, topics)
-            except CommandError as error:
-                status = FAILED
-                warn(f"{name}: {error}")
-            else:
-                print_result(
-                    options, name, "offsets deleted", f"deleted the offsets of {name} for {', '.join(options.topic)}"
-                )
-    return status
+        return change_each(options, options.groups, delete, "offsets deleted")
 
 
 def delete_groups(options: argparse.Namespace, names: list[str]) -> int:
-    connection, admin = connect(options)
+    from kstore.cli.admin.changes import delete_group
+
+    def delete(name: str) -> str:
+        delete_group(survey.pool, name)
+        return f"deleted {name}"
+
+    with connect(options, []) as survey:
+        return change_each(options, names, delete, "deleted")
+
+
+def change_each(options: argparse.Namespace, names: list[str], change: Callable[[str], str], result: str) -> int:
+    """Prints the text that `change` returns. Continues after a group that fails, and the exit status is 1 then."""
     status = 0
-    for group, future in admin.delete_consumer_groups(names, request_timeout=connection.timeout).items():
+    for name in dict.fromkeys(names):
         try:
-            future.result()
-        except connection.kafka.KafkaException as error:
+            print_result(options, name, result, change(name))
+        except CommandError as error:
             status = FAILED
-            print(f"kstore: {group}: {group_error(connection, error.args[0])}", file=sys.stderr)
-            continue
-        print_result(options, group, "deleted", f"deleted {group}")
+            warn(f"{name}: {error}")
     return status
-
-
-def group_error(connection: Connection, error: "KafkaError") -> str:
-    if error.code() == connection.kafka.KafkaError.NON_EMPTY_GROUP:
-        return "has members: stop them first"
-    if error.code() == connection.kafka.KafkaError.GROUP_ID_NOT_FOUND:
-        return NO_SUCH_GROUP
-    return connection.explain(error)

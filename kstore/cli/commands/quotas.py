@@ -74,7 +74,7 @@ def add_commands(commands: Commands) -> None:
         help="delete only this quota, such as producer_byte_rate; repeatable",
     )
     for parser in (listing, setting, delete):
-        add_connection(parser, client_options=False)
+        add_connection(parser)
 
 
 def add_entity(parser: argparse.ArgumentParser, entity_types: tuple[str, ...]) -> None:

@@ -78,7 +78,7 @@ def add_commands(commands: Commands) -> None:
         help="delete only the password for this mechanism (default: both)",
     )
     for parser in (listing, add, delete):
-        add_connection(parser, client_options=False)
+        add_connection(parser)
 
 
 def run_list(options: argparse.Namespace) -> int:

@@ -2,23 +2,19 @@
 
 import argparse
 import re
-from collections.abc import Sequence
 
 from kstore.cli.admin.changes import TopicExistsError, create_topic
 from kstore.cli.admin.existing_topics import check_existing
 from kstore.cli.clients.options import key_values
 from kstore.cli.clients.pool import Pool
-from kstore.cli.clients.refusals import NO_SUCH_TOPIC, UNKNOWN_TOPIC, raise_if_refused
+from kstore.cli.inspection.configs import read_topic_entries
 from kstore.cli.terminal.arguments import integer
 from kstore.cli.terminal.errors import CommandError
-from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.model import uuid_to_text
-from kstore.protocol.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
 from kstore.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from kstore.server.config.describe_config import DEFAULT_CONFIG
 
 METADATA_VERSIONS = range(4, 13)  # topic ids begin with 10
-CONFIGS_VERSIONS = range(1, 5)
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
@@ -63,30 +59,9 @@ def _create(pool: Pool, options: argparse.Namespace) -> None:
     except TopicExistsError:
         if not options.if_not_exists:
             raise CommandError(f"Topic '{options.topic}' already exists.") from None
-        named = {"partitions": options.partitions, "replicas": options.replication_factor, **configs}
-        check_existing(
-            options.topic, named, lambda: _settings(pool, options.topic, has_configs=bool(configs)), pool.timeout
-        )
+        check_existing(pool, options.topic, options.partitions, options.replication_factor, configs)
     else:
         print(f"Created topic {options.topic}.")
-
-
-def _settings(pool: Pool, topic: str, *, has_configs: bool) -> dict[str, object]:
-    partitions = pool.metadata([topic]).topics[0].partitions
-    replicas = min((len(each.replica_nodes) for each in partitions), default=0)
-    entries = _config_entries(pool, topic) if has_configs else ()
-    return {"partitions": len(partitions), "replicas": replicas, **{each.name: each.value for each in entries}}
-
-
-def _config_entries(pool: Pool, topic: str) -> Sequence[DescribeConfigsResponse.DescribeConfigsResourceResult]:
-    resource = DescribeConfigsRequest.DescribeConfigsResource(
-        resource_type=TOPIC_RESOURCE, resource_name=topic, configuration_keys=None
-    )
-    (result,) = pool.ask_any(DescribeConfigsRequest(resources=[resource]), CONFIGS_VERSIONS).results
-    if result.error_code == UNKNOWN_TOPIC:
-        raise CommandError(f"{topic}: {NO_SUCH_TOPIC}")
-    raise_if_refused(result)
-    return result.configs
 
 
 def _matching_topics(pool: Pool, options: argparse.Namespace) -> list[MetadataResponse.MetadataResponseTopic]:
@@ -100,7 +75,7 @@ def _matching_topics(pool: Pool, options: argparse.Namespace) -> list[MetadataRe
 
 
 def _describe(pool: Pool, topic: MetadataResponse.MetadataResponseTopic) -> None:
-    entries = _config_entries(pool, topic.name or "")
+    entries = read_topic_entries(pool, topic.name or "")
     configs = ",".join(f"{each.name}={each.value}" for each in entries if each.config_source != DEFAULT_CONFIG)
     partitions = sorted(topic.partitions, key=lambda each: each.partition_index)
     print(

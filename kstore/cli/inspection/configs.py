@@ -2,6 +2,8 @@
 
 from collections.abc import Iterable, Sequence
 
+from kstore.cli.clients.pool import Pool
+from kstore.cli.clients.refusals import raise_if_topic_refused
 from kstore.cli.clients.survey import Survey
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE
 from kstore.errors import InvalidRequestError
@@ -22,6 +24,24 @@ def read_topic_configs(
 ) -> dict[str, list[JsonObject]]:
     """Leaves out topics with an error, such as a missing right."""
     return _rows(survey.ask_one(describe_request(TOPIC_RESOURCE, topics, keys), VERSIONS) if topics else None)
+
+
+def read_topic_entries(pool: Pool, topic: str) -> Sequence[DescribeConfigsResponse.DescribeConfigsResourceResult]:
+    """All keys of one topic. Raises CommandError."""
+    (result,) = pool.ask_any(describe_request(TOPIC_RESOURCE, [topic], None), VERSIONS).results
+    raise_if_topic_refused(topic, result)
+    return result.configs
+
+
+def read_own_values(pool: Pool, topic: str) -> dict[str, str | None]:
+    """The configuration of the topic itself, without inherited values. Raises CommandError."""
+    entries = sorted(read_topic_entries(pool, topic), key=lambda each: each.name)
+    return {each.name: each.value for each in entries if SOURCES.get(each.config_source) == "topic"}
+
+
+def read_values(pool: Pool, topics: Sequence[str], keys: list[str]) -> dict[str, Values]:
+    """From any broker. Leaves out the topics that have an error. Raises CommandError."""
+    return _values(pool.ask_any(describe_request(TOPIC_RESOURCE, topics, keys), VERSIONS))
 
 
 def read_broker_config(survey: Survey, broker: int) -> list[JsonObject] | None:

@@ -3,33 +3,48 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
+from kstore.cli.clients.broker_connection import UnsupportedRequestError
 from kstore.cli.clients.partition import Partition
+from kstore.cli.clients.pool import Pool
+from kstore.cli.clients.refusals import refusal
 from kstore.cli.clients.survey import Survey
 from kstore.cli.inspection.topics import total
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import Bounds, Key
 from kstore.cluster.access.acl import Operation
 from kstore.cluster.topic_names import GROUPS_TOPIC
-from kstore.error_names import error_name
+from kstore.error_names import error_codes, error_name
 from kstore.errors import InvalidRequestError
 from kstore.model import JsonObject
 from kstore.protocol.messages.consumer_group_describe import ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse
 from kstore.protocol.messages.consumer_protocol import ConsumerProtocolAssignment, decode_versioned
 from kstore.protocol.messages.describe_cluster import DescribeClusterRequest
-from kstore.protocol.messages.describe_groups import DescribeGroupsRequest
-from kstore.protocol.messages.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
+from kstore.protocol.messages.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse
+from kstore.protocol.messages.describe_share_group_offsets import (
+    DescribeShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsResponse,
+)
 from kstore.protocol.messages.list_groups import ListGroupsRequest
 from kstore.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from kstore.protocol.messages.share_group_describe import ShareGroupDescribeRequest, ShareGroupDescribeResponse
+from kstore.protocol.schema import RequestMessage
 
 LIST_VERSIONS = range(6)
 DESCRIBE_VERSIONS = range(6)
 CONSUMER_DESCRIBE_VERSIONS = range(1)
 SHARE_VERSIONS = range(2)
-SHARE = "Share"
+CLASSIC, CONSUMER, SHARE = "Classic", "Consumer", "Share"
+# The state of a group that does not exist.
+DEAD = "Dead"
+NOT_OF_THAT_TYPE = error_codes("GROUP_ID_NOT_FOUND", "UNSUPPORTED_VERSION")
 ONE_GROUP_VERSIONS, MANY_GROUPS_VERSIONS = range(2, 8), range(8, 9)
+
+NewerResponse: TypeAlias = ConsumerGroupDescribeResponse | ShareGroupDescribeResponse
+NewerGroup: TypeAlias = ConsumerGroupDescribeResponse.DescribedGroup | ShareGroupDescribeResponse.DescribedGroup
+Commits: TypeAlias = OffsetFetchResponse | OffsetFetchResponse.OffsetFetchResponseGroup
+StartOffsets: TypeAlias = DescribeShareGroupOffsetsResponse.DescribeShareGroupOffsetsResponseGroup
 
 
 class Member(NamedTuple):
@@ -37,6 +52,7 @@ class Member(NamedTuple):
     client: str
     host: str
     partitions: list[Key]
+    instance: str | None = None
 
 
 @dataclass
@@ -47,6 +63,7 @@ class Group:
     """
 
     name: str
+    # -1 after `read_group`.
     coordinator: int
     state: str
     type: str
@@ -59,6 +76,11 @@ class Group:
     metadata: dict[Key, str] = field(default_factory=dict)
     # Why the coordinator has not sent `committed`.
     error_code: int = 0
+    assignor: str = ""
+
+    @property
+    def is_missing(self) -> bool:
+        return self.state == DEAD and not self.committed
 
     def find_partitions(self, topics: Mapping[str, Sequence[Partition]]) -> None:
         keys = [*(self.committed or ()), *(key for member in self.members or () for key in member.partitions)]
@@ -104,7 +126,8 @@ class Group:
         ]
 
 
-def read_groups(survey: Survey, only: str | None = None) -> dict[str, Group]:
+def list_groups(survey: Survey) -> dict[str, Group]:
+    """Without their members and offsets."""
     groups = {}
     responses = survey.ask_all(ListGroupsRequest(), LIST_VERSIONS)
     has_coordinators = all(each.leader is not None for each in survey.topics.get(GROUPS_TOPIC, ()))
@@ -117,8 +140,12 @@ def read_groups(survey: Survey, only: str | None = None) -> dict[str, Group]:
             survey.notices.add(f"the groups of broker {broker} may be missing: {error_name(response.error_code)}")
         for each in response.groups:
             kind = (each.group_type or "classic").capitalize()
-            if only in (None, each.group_id):
-                groups[each.group_id] = Group(each.group_id, broker, each.group_state, kind)
+            groups[each.group_id] = Group(each.group_id, broker, each.group_state, kind)
+    return groups
+
+
+def read_groups(survey: Survey) -> dict[str, Group]:
+    groups = list_groups(survey)
     _describe_classic(survey, groups)
     _describe_newer(survey, groups)
     _read_commits(survey, {name: each for name, each in groups.items() if each.type != SHARE})
@@ -126,6 +153,52 @@ def read_groups(survey: Survey, only: str | None = None) -> dict[str, Group]:
     for group in groups.values():
         group.find_partitions(survey.topics)
     return dict(sorted(groups.items()))
+
+
+def read_group(survey: Survey, name: str) -> Group:
+    """Asks only its coordinator, and waits for a new one. The group may be missing. Raises CommandError."""
+    pool, group = survey.pool, Group(name, -1, DEAD, CLASSIC)
+    classic = DescribeGroupsRequest(groups=[name])
+    (found,) = pool.ask_coordinator(name, classic, DESCRIBE_VERSIONS, codes=_first_code).groups
+    if found.error_code:
+        raise refusal(found.error_code)
+    _note_classic(group, found)
+    if group.state == DEAD:
+        _find_newer(pool, group)
+    if group.type == SHARE:
+        (starts,) = pool.ask_coordinator(
+            name, _start_offsets_request([name]), SHARE_VERSIONS, codes=lambda each: _codes(each.groups[0])
+        ).groups
+        _note_start_offsets(survey, group, starts)
+    else:
+        request = OffsetFetchRequest(group_id=name, topics=None)
+        _note_commits(survey, group, pool.ask_coordinator(name, request, ONE_GROUP_VERSIONS, codes=_codes))
+    if group.error_code:
+        raise refusal(group.error_code)
+    group.find_partitions(survey.topics)
+    return group
+
+
+def _find_newer(pool: Pool, group: Group) -> None:
+    """Each type of group has its own request, to which the groups of other types are missing."""
+    names = [group.name]
+    requests: dict[str, tuple[RequestMessage[NewerResponse], range]] = {
+        CONSUMER: (ConsumerGroupDescribeRequest(group_ids=names), CONSUMER_DESCRIBE_VERSIONS),
+        SHARE: (ShareGroupDescribeRequest(group_ids=names), SHARE_VERSIONS),
+    }
+    for kind, (request, versions) in requests.items():
+        with suppress(UnsupportedRequestError):
+            found = pool.ask_coordinator(group.name, request, versions, codes=_first_code).groups[0]
+            if not found.error_code:
+                group.type = kind
+                _note_newer(group, found)
+                return
+            if found.error_code not in NOT_OF_THAT_TYPE:
+                raise refusal(found.error_code, found.error_message)
+
+
+def _first_code(response: DescribeGroupsResponse | NewerResponse) -> list[int]:
+    return [response.groups[0].error_code]
 
 
 def may_list_all_groups(survey: Survey) -> bool:
@@ -150,21 +223,25 @@ def _by_coordinator(groups: Iterable[Group], kind: str | None = None) -> Iterato
 
 
 def _describe_classic(survey: Survey, groups: Mapping[str, Group]) -> None:
-    requests = {id: DescribeGroupsRequest(groups=names) for id, names in _by_coordinator(groups.values(), "Classic")}
+    requests = {id: DescribeGroupsRequest(groups=names) for id, names in _by_coordinator(groups.values(), CLASSIC)}
     for response in survey.ask_each(requests, DESCRIBE_VERSIONS).values():
         for each in response.groups:
             if not each.error_code:
-                is_consumer, group = each.protocol_type == "consumer", groups[each.group_id]
-                group.state = each.group_state
-                group.members = [
-                    Member(
-                        one.member_id,
-                        one.client_id,
-                        one.client_host,
-                        _assigned(bytes(one.member_assignment)) if is_consumer else [],
-                    )
-                    for one in each.members
-                ]
+                _note_classic(groups[each.group_id], each)
+
+
+def _note_classic(group: Group, found: DescribeGroupsResponse.DescribedGroup) -> None:
+    group.state, group.assignor = found.group_state, found.protocol_data
+    group.members = [
+        Member(
+            one.member_id,
+            one.client_id,
+            one.client_host,
+            _assigned(bytes(one.member_assignment)) if found.protocol_type == "consumer" else [],
+            one.group_instance_id,
+        )
+        for one in found.members
+    ]
 
 
 def _assigned(assignment: bytes) -> list[Key]:
@@ -176,27 +253,33 @@ def _assigned(assignment: bytes) -> list[Key]:
 
 
 def _describe_newer(survey: Survey, groups: Mapping[str, Group]) -> None:
-    asked = _by_coordinator(groups.values(), "Consumer")
+    asked = _by_coordinator(groups.values(), CONSUMER)
     requests = {id: ConsumerGroupDescribeRequest(group_ids=names) for id, names in asked}
     of_shares = {
         id: ShareGroupDescribeRequest(group_ids=names) for id, names in _by_coordinator(groups.values(), SHARE)
     }
-    responses: list[ConsumerGroupDescribeResponse | ShareGroupDescribeResponse] = [
+    responses: list[NewerResponse] = [
         *survey.ask_each(requests, CONSUMER_DESCRIBE_VERSIONS).values(),
         *survey.ask_each(of_shares, SHARE_VERSIONS).values(),
     ]
     for response in responses:
         for each in response.groups:
             if not each.error_code:
-                groups[each.group_id].members = [
-                    Member(
-                        one.member_id,
-                        one.client_id,
-                        one.client_host,
-                        [(t.topic_name, number) for t in one.assignment.topic_partitions for number in t.partitions],
-                    )
-                    for one in each.members
-                ]
+                _note_newer(groups[each.group_id], each)
+
+
+def _note_newer(group: Group, found: NewerGroup) -> None:
+    group.state, group.assignor = found.group_state, found.assignor_name if group.type == CONSUMER else ""
+    group.members = [
+        Member(
+            one.member_id,
+            one.client_id,
+            one.client_host,
+            [(t.topic_name, number) for t in one.assignment.topic_partitions for number in t.partitions],
+            getattr(one, "instance_id", None),  # A member of a share group has none.
+        )
+        for one in found.members
+    ]
 
 
 def _read_commits(survey: Survey, groups: Mapping[str, Group]) -> None:
@@ -207,43 +290,49 @@ def _read_commits(survey: Survey, groups: Mapping[str, Group]) -> None:
         for broker, names in _by_coordinator(groups.values())
     }
     responses = survey.ask_each(requests, MANY_GROUPS_VERSIONS)
-    results: dict[str, OffsetFetchResponse | OffsetFetchResponse.OffsetFetchResponseGroup] = {
-        each.group_id: each for response in responses.values() for each in response.groups
-    }
+    results: dict[str, Commits] = {each.group_id: each for response in responses.values() for each in response.groups}
     for group in groups.values():
         if group.coordinator not in responses:
             request = {group.coordinator: kind(group_id=group.name, topics=None)}
             for response in survey.ask_each(request, ONE_GROUP_VERSIONS).values():
                 results[group.name] = response
     for name, result in results.items():
-        group = groups[name]
+        _note_commits(survey, groups[name], result)
+
+
+def _note_commits(survey: Survey, group: Group, result: Commits) -> None:
+    if _is_complete(survey, group, result):
         found = {(topic.name, each.partition_index): each for topic in result.topics for each in topic.partitions}
-        if _is_complete(survey, group, [result.error_code, *(each.error_code for each in found.values())]):
-            group.committed = {key: each.committed_offset for key, each in found.items() if each.committed_offset >= 0}
-            group.metadata = {key: each.metadata for key, each in found.items() if each.metadata}
+        group.committed = {key: each.committed_offset for key, each in found.items() if each.committed_offset >= 0}
+        group.metadata = {key: each.metadata for key, each in found.items() if each.metadata}
 
 
-def _is_complete(survey: Survey, group: Group, error_codes: Iterable[int]) -> bool:
+def _codes(result: Commits | StartOffsets) -> list[int]:
+    return [result.error_code, *(each.error_code for topic in result.topics for each in topic.partitions)]
+
+
+def _is_complete(survey: Survey, group: Group, result: Commits | StartOffsets) -> bool:
     """Notes the first error in the response with a group's offsets."""
-    group.error_code = next(filter(None, error_codes), 0)
+    group.error_code = next(filter(None, _codes(result)), 0)
     if group.error_code:
         survey.notices.add(f"the lag of some groups is unknown: {error_name(group.error_code)}")
     return not group.error_code
 
 
-def _read_share_offsets(survey: Survey, groups: Mapping[str, Group]) -> None:
+def _start_offsets_request(names: Iterable[str]) -> DescribeShareGroupOffsetsRequest:
     kind = DescribeShareGroupOffsetsRequest
-    requests = {
-        broker: kind(groups=[kind.DescribeShareGroupOffsetsRequestGroup(group_id=name, topics=None) for name in names])
-        for broker, names in _by_coordinator(groups.values(), SHARE)
-    }
+    return kind(groups=[kind.DescribeShareGroupOffsetsRequestGroup(group_id=name, topics=None) for name in names])
+
+
+def _read_share_offsets(survey: Survey, groups: Mapping[str, Group]) -> None:
+    requests = {broker: _start_offsets_request(names) for broker, names in _by_coordinator(groups.values(), SHARE)}
     for response in survey.ask_each(requests, SHARE_VERSIONS).values():
         for result in response.groups:
-            found = {
-                (topic.topic_name, each.partition_index): each for topic in result.topics for each in topic.partitions
-            }
-            group = groups[result.group_id]
-            if not _is_complete(survey, group, [result.error_code, *(each.error_code for each in found.values())]):
-                continue
-            group.committed = {key: each.start_offset for key, each in found.items() if each.start_offset >= 0}
-            group.share_lags = {key: each.lag for key, each in found.items() if each.lag >= 0}
+            _note_start_offsets(survey, groups[result.group_id], result)
+
+
+def _note_start_offsets(survey: Survey, group: Group, result: StartOffsets) -> None:
+    if _is_complete(survey, group, result):
+        found = {(topic.topic_name, each.partition_index): each for topic in result.topics for each in topic.partitions}
+        group.committed = {key: each.start_offset for key, each in found.items() if each.start_offset >= 0}
+        group.share_lags = {key: each.lag for key, each in found.items() if each.lag >= 0}

@@ -1,9 +1,10 @@
 """The offsets of partitions, from their leaders."""
 
 from collections.abc import Collection, Iterable
+from typing import TypeAlias
 
 from kstore.cli.clients.survey import Survey
-from kstore.cli.terminal.places import Bounds, ByTopic, Key
+from kstore.cli.terminal.places import Bounds, ByTopic, Key, require
 from kstore.errors import NONE, OffsetNotAvailableError
 from kstore.model import EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, READ_UNCOMMITTED
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
@@ -13,6 +14,10 @@ LOCAL_START_VERSIONS = range(8, 10)
 CONSUMER = -1
 # Followers respond to this replica id too (ListOffsetsRequest.DEBUGGING_REPLICA_ID).
 ANY_REPLICA = -2
+# A working leader may not know an offset yet.
+ANSWERS = {NONE, OffsetNotAvailableError.code}
+
+Result: TypeAlias = ListOffsetsResponse.ListOffsetsPartitionResponse
 
 
 def offsets_at(
@@ -22,9 +27,7 @@ def offsets_at(
     return {key: each.offset for key, each in _ask(survey, keys, timestamp, isolation).items() if not each.error_code}
 
 
-def _ask(
-    survey: Survey, keys: Iterable[Key], timestamp: int, isolation: int = READ_UNCOMMITTED
-) -> dict[Key, ListOffsetsResponse.ListOffsetsPartitionResponse]:
+def _ask(survey: Survey, keys: Iterable[Key], timestamp: int, isolation: int = READ_UNCOMMITTED) -> dict[Key, Result]:
     def request_for(topics: ByTopic) -> ListOffsetsRequest:
         kind = ListOffsetsRequest
         asked = [
@@ -45,14 +48,22 @@ def _ask(
     }
 
 
-def read_bounds(survey: Survey, keys: Collection[Key], isolation: int = READ_UNCOMMITTED) -> dict[Key, Bounds]:
-    first = _ask(survey, keys, EARLIEST_TIMESTAMP)
-    ends = offsets_at(survey, keys, LATEST_TIMESTAMP, isolation)
-    return {
-        key: Bounds(0, end, is_first_known=False) if first[key].error_code else Bounds(min(first[key].offset, end), end)
-        for key, end in ends.items()
-        if key in first and first[key].error_code in (NONE, OffsetNotAvailableError.code)
-    }
+def read_bounds(
+    survey: Survey, keys: Collection[Key], isolation: int = READ_UNCOMMITTED, *, needs_leaders: bool = False
+) -> dict[Key, Bounds]:
+    """Leaves out the unknown ones. With `needs_leaders`, a leader that is dead or refuses raises CommandError."""
+    first, ends = _ask(survey, keys, EARLIEST_TIMESTAMP), _ask(survey, keys, LATEST_TIMESTAMP, isolation)
+    answered = {key for key in first if key in ends and {first[key].error_code, ends[key].error_code} <= ANSWERS}
+    if needs_leaders:
+        require([key for key in keys if survey.partitions[key].leader is not None], answered)
+    return {key: _bounds(first[key], end) for key, end in ends.items() if key in answered and not end.error_code}
+
+
+def _bounds(first: Result, end: Result) -> Bounds:
+    epoch = end.leader_epoch if end.leader_epoch >= 0 else None
+    if first.error_code:
+        return Bounds(0, end.offset, epoch, is_first_known=False)
+    return Bounds(min(first.offset, end.offset), end.offset, epoch)
 
 
 def replica_offsets(survey: Survey, topic: str, timestamp: int) -> dict[tuple[int, int], int]:

@@ -25,7 +25,7 @@ def add_execution(parser: argparse.ArgumentParser) -> None:
         help="move even if a broker would run out of disk space, delete records or refuse writes, or cannot be reached",
     )
     add_json(parser)
-    add_connection(parser, client_options=False)
+    add_connection(parser)
 
 
 def check_execution(options: argparse.Namespace) -> None:

@@ -48,7 +48,7 @@ def add_after_snapshot(group: Commands) -> None:
     parser.add_argument(
         "--execute", action="store_true", help="change the files; without this option the plan is only shown"
     )
-    add_connection(parser, client_options=False)
+    add_connection(parser)
 
 
 def run(options: argparse.Namespace) -> int:

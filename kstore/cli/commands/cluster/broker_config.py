@@ -61,7 +61,7 @@ def add_config(group: Commands) -> None:
     )
     config.add_argument("--delete", action="append", default=[], metavar="KEY", help="undo an earlier --set")
     add_json(config)
-    add_connection(config, client_options=False)
+    add_connection(config)
 
 
 def run_config(options: argparse.Namespace) -> int:

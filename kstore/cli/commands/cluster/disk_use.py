@@ -40,7 +40,7 @@ def add_disks(group: Commands) -> None:
         examples=EXAMPLES,
     )
     add_json(disks)
-    add_connection(disks, client_options=False)
+    add_connection(disks)
 
 
 def run_disks(options: argparse.Namespace) -> int:

@@ -45,7 +45,7 @@ def add_export(group: Commands) -> None:
         metavar="TOPIC",
         help="also save the committed records of this topic, or of several separated by commas; repeatable",
     )
-    add_connection(parser, client_options=False, outlasts_failover=True)
+    add_connection(parser, outlasts_failover=True)
 
 
 def add_import(group: Commands) -> None:
@@ -78,7 +78,7 @@ def add_import(group: Commands) -> None:
     parser.add_argument("--execute", action="store_true", help="make the changes; without this option they are shown")
     parser.add_argument("--check", action="store_true", help="only check that the export is intact, without a cluster")
     add_store_options(parser)
-    add_connection(parser, client_options=False, outlasts_failover=True)
+    add_connection(parser, outlasts_failover=True)
 
 
 def run_export(options: argparse.Namespace) -> int:

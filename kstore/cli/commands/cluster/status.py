@@ -113,10 +113,11 @@ def add_status(group: Commands) -> None:
 def run_status(options: argparse.Namespace) -> int:
     if options.watch:
         return watch(options)
-    from kstore.cli.commands.cluster.status_clients import status_client
+    from kstore.cli.clients.pool import Pool
+    from kstore.cli.commands.cluster.status_reading import read_status
 
-    with status_client(options) as read_status:
-        status = wait_for_health(read_status, options.wait or 0)
+    with Pool.from_options(options) as pool:
+        status = wait_for_health(lambda: read_status(pool), options.wait or 0)
     if unknown := sorted({row["topic"] for row in status.failing} - status.min_isr.keys()):
         warn(f"{MIN_ISR} of {count_text(len(unknown), 'topic')} cannot be read, so this command assumes 1")
     epochs = None if options.zookeeper is None else broker_epochs(options.zookeeper, options.timeout)

@@ -110,7 +110,7 @@ def add_commands(commands: Commands) -> None:
     )
     add_json(parser)
     add_decoding(parser)
-    add_connection(parser, outlasts_failover=True)
+    add_connection(parser, uses_librdkafka=True, outlasts_failover=True)
 
 
 def run(options: argparse.Namespace) -> int:

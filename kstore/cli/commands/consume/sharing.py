@@ -10,17 +10,20 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
-from kstore.cli.admin.share_groups import read_share_group
+from kstore.cli.admin.alter_configs import alter_groups
+from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.group_protocols import require_share_groups
 from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.refusals import DENIALS
+from kstore.cli.clients.survey import Survey
+from kstore.cli.inspection.groups import SHARE, read_group
+from kstore.cli.inspection.offsets import read_bounds
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.output import warn
 from kstore.model import LONG_MAX
 
 if TYPE_CHECKING:
     from confluent_kafka import Message, ShareConsumer
-    from confluent_kafka.admin import AdminClient
 
 POLL_S = 0.5
 # A slow reader of the output must take so many before their locks end.
@@ -35,12 +38,13 @@ def consume_shared(options: argparse.Namespace, print_record: "Callable[[Message
     if given := [flag for name, flag in REFUSED.items() if getattr(options, name) not in (None, False, [])]:
         raise UsageError(f"--share-group takes the records that the group hands out: leave out {' and '.join(given)}")
     connection, group, left = Connection(options), options.share_group, options.count or LONG_MAX
-    admin = connection.admin()
+    probe = connection.producer({})  # A share consumer cannot ask for metadata.
     for topic in options.topics:
-        connection.metadata(admin, topic)
+        connection.metadata(probe, topic)
     require_share_groups(options, group)
     if options.from_beginning:
-        begin_at_earliest(connection, admin, group)
+        with ClusterClient.from_options(options) as client:
+            alter_groups(client, {group: {"share.auto.offset.reset": "earliest"}})
     config = {
         "group.id": group,
         "share.acknowledgement.mode": "explicit",
@@ -61,7 +65,7 @@ def consume_shared(options: argparse.Namespace, print_record: "Callable[[Message
             if not commit_acknowledgements(connection, consumer):
                 status = FAILED
             if connection.is_refused:
-                connection.wait_for_broker(admin)
+                connection.wait_for_broker(probe)
             elif not count and options.exit_at_end and is_finished(options):
                 break
     return status
@@ -70,14 +74,6 @@ def consume_shared(options: argparse.Namespace, print_record: "Callable[[Message
 def records_at_once(count: int | None) -> int:
     """A divisor of -n, because a consumer cannot change the size of its fetches."""
     return max(each for each in range(1, RECORDS_AT_ONCE + 1) if not (count or 0) % each)
-
-
-def begin_at_earliest(connection: Connection, admin: "AdminClient", group: str) -> None:
-    kinds = connection.kafka.admin
-    entry = kinds.ConfigEntry("share.auto.offset.reset", "earliest", incremental_operation=kinds.AlterConfigOpType.SET)
-    resource = kinds.ConfigResource(kinds.ResourceType.GROUP, group, incremental_configs=[entry])
-    with connection.errors(f"{group}: share.auto.offset.reset"):
-        connection.result(admin.incremental_alter_configs([resource], request_timeout=connection.timeout)[resource])
 
 
 def print_next(connection: Connection, consumer: "ShareConsumer", print_record: "Callable[[Message], None]") -> int:
@@ -105,7 +101,8 @@ def commit_acknowledgements(connection: Connection, consumer: "ShareConsumer") -
 
 def is_finished(options: argparse.Namespace) -> bool:
     """True if the group has no unfinished record in the topics."""
-    found = read_share_group(options, options.share_group)
-    rows = [row for row in found.offsets if row["topic"] in options.topics] if found else []
+    with ClusterClient.from_options(options) as client:
+        group = read_group(survey := Survey(client, options.topics), options.share_group)
+        rows = group.partition_rows(read_bounds(survey, group.partitions)) if group.type == SHARE else []
     has_all = {row["topic"] for row in rows} == set(options.topics)
     return has_all and all(row["lag"] == 0 and row["committed"] is not None for row in rows)

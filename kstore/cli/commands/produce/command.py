@@ -109,7 +109,7 @@ def add_commands(commands: Commands) -> None:
         default="all",
         help="which replicas must acknowledge a record (default: all); with 0, the command cannot notice a lost record",
     )
-    add_connection(parser, outlasts_failover=True)
+    add_connection(parser, uses_librdkafka=True, outlasts_failover=True)
 
 
 def delimiter(text: str) -> str:
@@ -151,7 +151,7 @@ def run(options: argparse.Namespace) -> int:
     check(options)
     options.topic.encode()  # refuse invalid UTF-8 here, because it crashes the client library
     connection = Connection(options)
-    limits = read_limits(connection, options.topic, options.compression)
+    limits = read_limits(connection, options)
     is_idempotent = connection.own_flag("enable.idempotence", default=options.acks == "all")
     config = limits.client_config() | {
         "acks": options.acks,

@@ -3,6 +3,7 @@
 A broker refuses a whole batch because of one record, so a check here spares the neighbours of that record.
 """
 
+import argparse
 import math
 from collections.abc import Mapping
 from contextlib import suppress
@@ -61,9 +62,11 @@ class Limits(NamedTuple):
         }
 
 
-def read_limits(connection: Connection, topic: str, compression: str) -> Limits:
-    """The defaults apply if the user may not read the settings. Raises CommandError if no broker responds."""
-    settings = _read_settings(connection, topic)
+def read_limits(connection: Connection, options: argparse.Namespace) -> Limits:
+    """The defaults apply if the settings cannot be read, as without the permission or with Kerberos."""
+    settings: dict[str, Setting] = {}
+    with suppress(CommandError):  # If no broker responds, the producer reports it.
+        settings = _read_settings(options)
     sizes = {settings[key].origin: int(settings[key].value) for key in SIZE_KEYS if key in settings}
     values = {key: each.value for key, each in settings.items()}
     limits = Limits(needs_key="compact" in values.get(POLICY, ""), retention_ms=_retention_ms(values))
@@ -72,7 +75,7 @@ def read_limits(connection: Connection, topic: str, compression: str) -> Limits:
         size = min(sizes[origin], HIGHEST_LIMIT_BYTES)
         limits = limits._replace(batch_bytes=max(1, min(int(BATCH_SHARE * size), LIBRDKAFKA_BATCH_BYTES)))
         # A broker measures a batch after its compression, so a compressed record may be far larger than the limit.
-        codec = connection.own_option("compression.type", "compression.codec") or compression
+        codec = connection.own_option("compression.type", "compression.codec") or options.compression
         if codec == "none" or size > limits.record_bytes:
             limits = limits._replace(record_bytes=size, origin=origin)
     if (own := connection.own_option("batch.size")) is not None:
@@ -96,22 +99,20 @@ def _retention_ms(values: Mapping[str, str]) -> float | None:
     return int(values[RETENTION]) if counts_age and int(values[RETENTION]) >= 0 else math.inf
 
 
-def _read_settings(connection: Connection, topic: str) -> dict[str, Setting]:
-    """By the keys of topics. A missing topic will get a broker's defaults."""
+def _read_settings(options: argparse.Namespace) -> dict[str, Setting]:
+    """By the keys of topics. A missing topic will get a broker's defaults. Raises CommandError."""
+    from kstore.cli.clients.pool import Pool
+    from kstore.cli.clients.survey import Survey
+    from kstore.cli.inspection.configs import read_broker_config, read_values
     from kstore.log.topic_keys import described_default
 
-    kinds, admin = connection.kafka.admin, connection.admin()
-    metadata = connection.metadata(admin)
-    owner, name = ("topic", topic) if topic in metadata.topics else ("broker", str(min(metadata.brokers, default=0)))
-    resource = kinds.ConfigResource(owner, name)
-    values: dict[str, str] = {}
-    with suppress(CommandError), connection.errors():
-        future = admin.describe_configs([resource], request_timeout=min(SETTINGS_TIMEOUT_S, connection.timeout))
-        values = {key: entry.value for key, entry in future[resource].result().items() if entry.value}
-    settings: dict[str, Setting] = {}
-    for key in (*SIZE_KEYS, POLICY, RETENTION, TIMESTAMP_TYPE):
-        if owner == "topic" and key in values:
-            settings[key] = Setting(values[key], f"the topic's {key}")
-        elif owner == "broker" and (found := described_default(key, values)):
-            settings[key] = Setting(found[1], f"the broker's {found[0]}")
-    return settings
+    keys = [*SIZE_KEYS, POLICY, RETENTION, TIMESTAMP_TYPE]
+    with Pool.from_options(options) as pool:
+        pool.timeout = min(SETTINGS_TIMEOUT_S, pool.timeout)
+        if options.topic in (survey := Survey(pool)).topics:
+            values = read_values(pool, [options.topic], keys).get(options.topic, {})
+            return {key: Setting(value, f"the topic's {key}") for key, value in values.items() if value}
+        rows = read_broker_config(survey, min(survey.brokers, default=0)) or ()
+    values = {row["key"]: row["value"] for row in rows if row["value"]}
+    defaults = {key: described_default(key, values) for key in keys}
+    return {key: Setting(found[1], f"the broker's {found[0]}") for key, found in defaults.items() if found}

@@ -72,7 +72,7 @@ def add_init(group: Commands) -> None:
         metavar="NAME",
         help="with --force, give up only the missing archives of this topic; repeatable",
     )
-    add_connection(parser, client_options=False)
+    add_connection(parser)
 
 
 def add_list(group: Commands) -> None:
@@ -89,7 +89,7 @@ def add_list(group: Commands) -> None:
     parser.add_argument("topic", nargs="?", metavar="TOPIC", help=TOPIC_HELP)
     parser.add_argument("--compare", action="store_true", help="ask the cluster which of the topics it still has")
     add_json(parser)
-    add_connection(parser, client_options=False)
+    add_connection(parser)
     parser.set_defaults(default_bootstrap=parser.get_default("bootstrap_server"))
 
 
@@ -128,7 +128,7 @@ def add_restore(group: Commands) -> None:
         metavar="PARTITION/NAME",
         help="restore that partition from a saved manifest; repeatable",
     )
-    add_connection(parser, client_options=False, outlasts_failover=True)
+    add_connection(parser, outlasts_failover=True)
 
 
 def add_rebuild(group: Commands) -> None:
@@ -197,7 +197,7 @@ def add_close(group: Commands) -> None:
     )
     add_store(parser)
     parser.add_argument("topic", metavar="TOPIC", help="a topic of the running cluster")
-    add_connection(parser, client_options=False)
+    add_connection(parser)
 
 
 def run_init(options: argparse.Namespace) -> int:

@@ -2,17 +2,14 @@
 
 import argparse
 import sys
-from collections.abc import Callable, Collection, Mapping
-from contextlib import suppress
-from functools import partial
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
 from kstore.cli.admin.min_isr import MIN_ISR, check_min_isr
 from kstore.cli.clients.completers import add_topic
-from kstore.cli.clients.librdkafka import Connection
-from kstore.cli.clients.offsets import bounds
 from kstore.cli.clients.options import TopicOrClientConfig, add_connection, key_values
-from kstore.cli.clients.partition import partitions_of
+from kstore.cli.clients.refusals import UNKNOWN_TOPIC, raise_if_topic_refused
 from kstore.cli.commands.topics.elect import add_elect
 from kstore.cli.commands.topics.reassign_options import add_reassign
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json, integer
@@ -21,16 +18,16 @@ from kstore.cli.terminal.habits import with_topic_key_hint
 from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, warn
 from kstore.cli.terminal.places import parse_offset, parse_topic, unknown_start_text
 from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC
+from kstore.errors import TopicAlreadyExistsError
 from kstore.units import size_text, without_units
 
 if TYPE_CHECKING:
-    from concurrent.futures import Future
-
-    from confluent_kafka.admin import AdminClient, ConfigEntry
+    from kstore.cli.clients.cluster_client import ClusterClient
+    from kstore.cli.clients.survey import Survey
 
 TIERED = "remote.storage.enable"
 POLICY = "cleanup.policy"
-# librdkafka sends no request for more.
+# More is a slip, and could exhaust the memory of a controller.
 MAX_PARTITIONS, MAX_REPLICAS = 100_000, 10_000
 LIST_COLUMNS = (
     Column("TOPIC", "topic"),
@@ -181,135 +178,116 @@ def add_changes(group: Commands) -> None:
 # --- list, describe ---
 
 
+def connect(options: argparse.Namespace) -> "ClusterClient":
+    from kstore.cli.clients.cluster_client import ClusterClient
+
+    return ClusterClient.from_options(options)
+
+
 def run_list(options: argparse.Namespace) -> int:
-    """librdkafka reads the list, because -X may have a login that only it knows."""
-    from kstore.cli.clients.survey import optional_survey
+    from kstore.cli.clients.survey import Survey, short_timeout
     from kstore.cli.inspection.disks import partition_sizes, read_disks
     from kstore.cli.inspection.offsets import read_bounds
     from kstore.cli.inspection.topics import is_internal, topic_row
 
-    connection = Connection(options)
-    found = connection.metadata(connection.admin()).topics
-    topics = {name: partitions_of(found[name]) for name in sorted(found) if options.internal or not is_internal(name)}
-    offsets, sizes = {}, {}
-    with optional_survey(options, "records and sizes") as survey:
-        if survey is not None:
+    with connect(options) as client:
+        survey = Survey(client)
+        topics = {
+            name: each for name, each in sorted(survey.topics.items()) if options.internal or not is_internal(name)
+        }
+        with short_timeout(client):
             offsets = read_bounds(survey, [key for key in survey.partitions if key[0] in topics])
             sizes = partition_sizes(read_disks(survey))
+    survey.warn_of_notices()
     print_table(LIST_COLUMNS, [topic_row(*each, offsets, sizes) for each in topics.items()], as_json=options.json)
     return 0
 
 
 def run_describe(options: argparse.Namespace) -> int:
+    from kstore.cli.clients.survey import Survey
+    from kstore.cli.inspection.configs import read_own_values
+    from kstore.cli.inspection.offsets import read_bounds
     from kstore.cli.inspection.topics import is_internal, partition_row
 
-    connection = Connection(options)
-    admin = connection.admin()
-    for number, name in enumerate(options.topics):
-        found = partitions_of(connection.metadata(admin, name).topics[name])
-        configs = own_configs(connection, admin, name)
-        led = [(name, each.number) for each in found if each.leader is not None]
-        offsets = bounds(connection, admin, led)
-        if is_tiered(configs) and any(key not in offsets or not offsets[key].is_first_known for key in led):
-            warn(unknown_start_text(led))
-        partitions = [partition_row(each, offsets) for each in found]
-        if options.json:
-            row = {"topic": name, "internal": is_internal(name), "configs": configs, "partitions": partitions}
-            print_json(row)
-            continue
-        if number:
-            print()
-        print(heading(name, sys.stdout))
-        for key, value in configs.items():
-            print(one_line(f"{key}={value}"))
-        print_table(PARTITION_COLUMNS, partitions)
+    with connect(options) as client:
+        for number, name in enumerate(options.topics):
+            survey, configs = Survey(client, [name]), read_own_values(client, name)
+            led = [key for key, each in survey.partitions.items() if each.leader is not None]
+            offsets = read_bounds(survey, led, needs_leaders=True)
+            if is_tiered(configs) and any(key not in offsets or not offsets[key].is_first_known for key in led):
+                warn(unknown_start_text(led))
+            partitions = [partition_row(each, offsets) for each in survey.topics[name]]
+            if options.json:
+                print_json({"topic": name, "internal": is_internal(name), "configs": configs, "partitions": partitions})
+                continue
+            if number:
+                print()
+            print(heading(name, sys.stdout))
+            for key, value in configs.items():
+                print(one_line(f"{key}={value}"))
+            print_table(PARTITION_COLUMNS, partitions)
     return 0
 
 
-def is_tiered(configs: Mapping[str, str]) -> bool:
-    return configs.get(TIERED, "").strip().lower() == "true"
-
-
-def own_configs(connection: Connection, admin: "AdminClient", topic: str) -> dict[str, str]:
-    """The configuration of the topic itself, without inherited values."""
-    own = connection.kafka.admin.ConfigSource.DYNAMIC_TOPIC_CONFIG.value
-    entries = config_entries(connection, admin, topic)
-    return {name: entry.value for name, entry in sorted(entries.items()) if entry.source == own}
-
-
-def config_entries(connection: Connection, admin: "AdminClient", topic: str) -> "dict[str, ConfigEntry]":
-    kinds = connection.kafka.admin
-    resource = kinds.ConfigResource(kinds.ConfigResource.Type.TOPIC, topic)
-    try:
-        future = admin.describe_configs([resource], request_timeout=connection.timeout)[resource]
-        entries: dict[str, ConfigEntry] = connection.result(future)
-    except connection.kafka.KafkaException as error:
-        raise CommandError(f"{topic}: {connection.topic_error(error.args[0])}") from None
-    return entries
+def is_tiered(configs: Mapping[str, str | None]) -> bool:
+    return (configs.get(TIERED) or "").strip().lower() == "true"
 
 
 # --- create, alter, empty, delete ---
 
 
 def run_create(options: argparse.Namespace) -> int:
-    connection = Connection(options)
-    configs = without_units(key_values(options.config, "--config"))
-    topics = [
-        connection.kafka.admin.NewTopic(name, options.partitions or -1, options.replicas or -1, config=configs)
-        for name in options.topics
-    ]
-    admin = connected_admin(connection)
-    if is_tiered(configs) and not connection.metadata(admin).topics.keys() >= set(options.topics):
-        from kstore.cli.commands.topics.tiering import check_stores
+    from kstore.cli.admin.changes import NewTopic, create_topics
+    from kstore.cli.admin.existing_topics import check_existing
+    from kstore.cli.clients.survey import Survey
 
-        check_stores(options, None)
-    with connection.errors():
-        futures = admin.create_topics(topics, request_timeout=connection.timeout, operation_timeout=connection.timeout)
-    exists = connection.kafka.KafkaError.TOPIC_ALREADY_EXISTS if options.if_not_exists else None
-    check = partial(check_settings, connection, admin, options, configs)
-    status = print_results(
-        connection, futures, "created", tolerated=exists, was="exists", as_json=options.json, keys=configs, check=check
-    )
-    created = [topic for topic, future in futures.items() if future.done() and not future.exception()]
-    check_min_isr(connection, admin, created, configs.get(MIN_ISR), options.replicas)
+    configs = without_units(key_values(options.config, "--config"))
+    names = list(dict.fromkeys(options.topics))
+
+    def outcome(topic: str) -> str:
+        if options.if_not_exists and results[topic].error_code == TopicAlreadyExistsError.code:
+            check_existing(client, topic, options.partitions, options.replicas, configs)
+            return "exists"
+        with hinting_at_keys(configs):
+            raise_if_topic_refused(topic, results[topic])
+        return "created"
+
+    with connect(options) as client:
+        if is_tiered(configs) and not (survey := Survey(client)).topics.keys() >= set(names):
+            from kstore.cli.commands.topics.tiering import check_stores
+
+            check_stores(survey, None)
+        topics = [NewTopic(name, options.partitions or -1, options.replicas or -1, configs) for name in names]
+        results = {each.name: each for each in create_topics(client, topics)}
+        status = print_results(options, names, outcome)
+        created = [name for name in names if not results[name].error_code]
+        check_min_isr(client, created, configs.get(MIN_ISR), options.replicas)
     return status
 
 
-def check_settings(
-    connection: Connection, admin: "AdminClient", options: argparse.Namespace, configs: Mapping[str, str], topic: str
-) -> None:
-    from kstore.cli.admin.existing_topics import check_existing
-
-    def read() -> dict[str, object]:
-        partitions = partitions_of(connection.metadata(admin, topic).topics[topic])
-        entries = config_entries(connection, admin, topic) if configs else {}
-        sizes = {"partitions": len(partitions), "replicas": min((len(each.replicas) for each in partitions), default=0)}
-        return sizes | {key: entry.value for key, entry in entries.items()}
-
-    named = {"partitions": options.partitions, "replicas": options.replicas, **configs}
-    check_existing(topic, named, read, connection.timeout)
-
-
 def run_delete(options: argparse.Namespace) -> int:
+    from kstore.cli.admin.changes import delete_topics
+
+    def outcome(topic: str) -> str:
+        if options.if_exists and results[topic].error_code == UNKNOWN_TOPIC:
+            return "missing"
+        raise_if_topic_refused(topic, results[topic])
+        return "deleted"
+
     refuse_internal(options)
-    connection = Connection(options)
-    admin = connected_admin(connection)
-    with connection.errors():
-        futures = admin.delete_topics(
-            options.topics, request_timeout=connection.timeout, operation_timeout=connection.timeout
-        )
-    missing = connection.kafka.KafkaError.UNKNOWN_TOPIC_OR_PART if options.if_exists else None
-    return print_results(connection, futures, "deleted", tolerated=missing, was="missing", as_json=options.json)
+    names = list(dict.fromkeys(options.topics))
+    with connect(options) as client:
+        results = {each.name: each for each in delete_topics(client, names)}
+    return print_results(options, names, outcome)
 
 
 def run_empty(options: argparse.Namespace) -> int:
     from kstore.cli.admin.changes import delete_records, offsets_before
-    from kstore.cli.clients.pool import Pool
     from kstore.cli.clients.survey import Survey
 
     wanted = list(map(parse_topic, options.topics))
-    with Pool.from_options(options) as pool:
-        survey = Survey(pool, [topic for topic, _ in wanted])
+    with connect(options) as client:
+        survey = Survey(client, [topic for topic, _ in wanted])
         chosen = [survey.chosen(*each) for each in wanted]
         ranges = [offsets_before(survey, keys, options.until) for keys in chosen]
         for name, offsets in zip(options.topics, ranges, strict=True):
@@ -330,45 +308,26 @@ def refuse_internal(options: argparse.Namespace) -> None:
             )
 
 
-def connected_admin(connection: Connection) -> "AdminClient":
-    """A connected client, because a request to an unreachable broker would wait for the whole timeout."""
-    admin = connection.admin()
-    connection.metadata(admin)
-    return admin
+@contextmanager
+def hinting_at_keys(keys: Collection[str], before: str = "", after: str = "") -> Iterator[None]:
+    """Adds the right spelling of a key to a refusal."""
+    try:
+        yield
+    except CommandError as error:
+        raise CommandError(before + with_topic_key_hint(str(error), keys) + after) from None
 
 
-def print_results(
-    connection: Connection,
-    futures: "dict[str, Future[None]]",
-    done: str,
-    *,
-    tolerated: int | None,
-    was: str,
-    as_json: bool,
-    keys: Collection[str] = (),
-    check: Callable[[str], None] = lambda topic: None,
-) -> int:
-    """Prints the result for each topic. The exit status is 1 if one was refused.
-
-    `check` gets each topic with the `tolerated` error, and may still raise CommandError.
-    """
+def print_results(options: argparse.Namespace, topics: list[str], outcome: Callable[[str], str]) -> int:
+    """Continues after a topic for which `outcome` raises CommandError. The exit status is 1 then."""
     status = 0
-    for topic, future in futures.items():
-        result = done
+    for topic in topics:
         try:
-            connection.result(future)
-        except connection.kafka.KafkaException as error:
-            try:
-                if tolerated is None or error.args[0].code() != tolerated:
-                    raise CommandError(f"{topic}: {with_topic_key_hint(connection.topic_error(error.args[0]), keys)}")
-                check(topic)
-            except CommandError as failure:
-                # Report the error and continue, so that the results of the other topics are printed too.
-                status = FAILED
-                warn(str(failure))
-                continue
-            result = was
-        if as_json:
+            result = outcome(topic)
+        except CommandError as error:
+            status = FAILED
+            warn(str(error))
+            continue
+        if options.json:
             print_json({"topic": topic, "result": result})
         else:
             print(f"{result} {topic}")
@@ -376,89 +335,68 @@ def print_results(
 
 
 def run_alter(options: argparse.Namespace) -> int:
-    configs = without_units(key_values(options.config, "--config"))
-    if not configs and not options.delete_config and options.partitions is None:
+    from kstore.cli.admin.alter_configs import alter_topics
+    from kstore.cli.admin.changes import add_partitions
+    from kstore.cli.clients.survey import Survey
+
+    topic, configs = options.topic, without_units(key_values(options.config, "--config"))
+    changes = {**configs, **dict.fromkeys(options.delete_config)}
+    if not changes and options.partitions is None:
         raise UsageError("nothing to alter: give --partitions, --config or --delete-config")
+    if both := configs.keys() & options.delete_config:
+        raise UsageError(f"{min(both)} is given with both --config and --delete-config")
     if options.force and options.partitions is None:
         raise UsageError("--force needs --partitions")
-    connection = Connection(options)
-    admin = connection.admin()
-    count = len(connection.metadata(admin, options.topic).topics[options.topic].partitions)
-    if options.partitions is not None and options.partitions > count and not options.force:
-        check_compaction(connection, admin, options.topic, count, configs)
-    if options.partitions is not None or TIERED in (*configs, *options.delete_config):
-        check_tiering(connection, admin, options, configs)
-    if options.partitions is not None:
-        new = connection.kafka.admin.NewPartitions(options.topic, options.partitions)
-        wait(connection, options.topic, lambda: admin.create_partitions([new], request_timeout=connection.timeout))
-    if configs or options.delete_config:
-        try:
-            alter_configs(connection, admin, options.topic, configs, options.delete_config)
-        except CommandError as error:
+    with connect(options) as client:
+        survey = Survey(client, [topic])
+        if options.partitions is not None and options.partitions > len(survey.partitions) and not options.force:
+            check_compaction(survey, topic, configs)
+        if options.partitions is not None or TIERED in changes:
+            check_tiering(survey, options, changes)
+        if options.partitions is not None:
+            add_partitions(client, topic, options.partitions)
+        if changes:
             done = "" if options.partitions is None else "; the partitions were added, so repeat without --partitions"
-            raise CommandError(with_topic_key_hint(str(error), [*configs, *options.delete_config]) + done) from None
-    if options.json:
-        print_json({"topic": options.topic, "result": "altered"})
-    else:
-        print(f"altered {options.topic}")
-    if MIN_ISR in (*configs, *options.delete_config):
-        check_min_isr(connection, admin, [options.topic], configs.get(MIN_ISR))
+            with hinting_at_keys(changes, f"{topic}: ", done):
+                alter_topics(client, {topic: changes})
+        print_results(options, [topic], lambda _: "altered")
+        if MIN_ISR in changes:
+            check_min_isr(client, [topic], changes[MIN_ISR])
     return 0
 
 
-def check_compaction(
-    connection: Connection, admin: "AdminClient", topic: str, count: int, configs: Mapping[str, str]
-) -> None:
+def check_compaction(survey: "Survey", topic: str, configs: Mapping[str, str]) -> None:
     """Raises CommandError if more partitions would separate keys from their old values."""
+    from kstore.cli.inspection.configs import read_topic_entries
+    from kstore.cli.inspection.offsets import read_bounds
+
     try:
-        policy = f"{config_entries(connection, admin, topic)[POLICY].value},{configs.get(POLICY, '')}"
-        state = "is compacted" if "compact" in policy else None
+        policies = [each.value for each in read_topic_entries(survey.pool, topic) if each.name == POLICY]
+        state = "is compacted" if any("compact" in (each or "") for each in (*policies, configs.get(POLICY))) else None
     except CommandError as error:
         state = f"may be compacted ({error})"
     if state is None:
         return
-    found = bounds(connection, admin, [(topic, number) for number in range(count)])
-    if len(found) < count or any(each.offset_count != 0 for each in found.values()):
+    found = read_bounds(survey, survey.partitions, needs_leaders=True)
+    if len(found) < len(survey.partitions) or any(each.offset_count != 0 for each in found.values()):
         raise CommandError(
             f"{topic} has records and {state}. With more partitions most keys move, so their old values would never be"
             " replaced or deleted; copy the records into a new topic, or add --force"
         )
 
 
-def check_tiering(
-    connection: Connection, admin: "AdminClient", options: argparse.Namespace, configs: Mapping[str, str]
-) -> None:
+def check_tiering(survey: "Survey", options: argparse.Namespace, changes: Mapping[str, str | None]) -> None:
     """Raises CommandError. The number of deleted records is also shown if the broker then asks for a confirmation."""
     from kstore.cli.commands.topics.tiering import check_stores, describe_turning_off
+    from kstore.cli.inspection.configs import read_own_values
 
-    before: dict[str, str] = {}
+    before: dict[str, str | None] = {}
     with suppress(CommandError):  # A user who may add partitions may not be allowed to read the settings.
-        before = own_configs(connection, admin, options.topic)
-    after = {key: text for key, text in {**before, **configs}.items() if key not in options.delete_config}
+        before = read_own_values(survey.pool, options.topic)
+    after = {**before, **changes}
     if is_tiered(after) and options.partitions is not None:
-        check_stores(options, None)
+        check_stores(survey, None)
     elif is_tiered(after) and not is_tiered(before):
-        check_stores(options, options.topic)
+        check_stores(survey, options.topic)
     elif is_tiered(before) and not is_tiered(after):
-        warn(describe_turning_off(options, options.topic))
-
-
-def alter_configs(
-    connection: Connection, admin: "AdminClient", topic: str, values: dict[str, str], removed: list[str]
-) -> None:
-    kinds = connection.kafka.admin
-    operations = kinds.AlterConfigOpType
-    entries = [kinds.ConfigEntry(key, value, incremental_operation=operations.SET) for key, value in values.items()] + [
-        kinds.ConfigEntry(key, None, incremental_operation=operations.DELETE) for key in removed
-    ]
-    resource = kinds.ConfigResource(kinds.ConfigResource.Type.TOPIC, topic, incremental_configs=entries)
-    wait(connection, topic, lambda: admin.incremental_alter_configs([resource], request_timeout=connection.timeout))
-
-
-def wait(connection: Connection, topic: str, request: "Callable[[], Mapping[object, Future[object]]]") -> None:
-    """Sends a request for one topic and waits for the result. Raises CommandError."""
-    try:
-        for future in request().values():
-            connection.result(future)
-    except connection.kafka.KafkaException as error:
-        raise CommandError(f"{topic}: {connection.topic_error(error.args[0])}") from None
+        warn(describe_turning_off(survey, options.topic))

@@ -45,7 +45,7 @@ def add_elect(group: Commands) -> None:
         help="the topics or partitions; a preferred election defaults to all",
     )
     add_json(elect)
-    add_connection(elect, client_options=False)
+    add_connection(elect)
 
 
 def named_partitions(client: ClusterClient, words: list[str]) -> dict[Key, Partition]:

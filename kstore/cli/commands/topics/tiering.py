@@ -3,10 +3,9 @@
 The broker that gets the request knows only its own store. A fact that cannot be read causes a warning, and no refusal.
 """
 
-import argparse
 from collections.abc import Collection, Iterator
 
-from kstore.cli.clients.survey import Survey, optional_survey
+from kstore.cli.clients.survey import Survey, short_timeout
 from kstore.cli.inspection.offsets import offsets_at, read_bounds
 from kstore.cli.inspection.problems import KAFKA, NO_STORE, Problems, read_problems
 from kstore.cli.terminal.errors import CommandError
@@ -14,14 +13,13 @@ from kstore.cli.terminal.output import brokers_text, count_text, warn
 from kstore.model import EARLIEST_LOCAL_TIMESTAMP
 
 
-def check_stores(options: argparse.Namespace, topic: str | None) -> None:
+def check_stores(survey: Survey, topic: str | None) -> None:
     """Raises CommandError if a replica of the topic could not serve its archive. None stands for new partitions."""
-    with optional_survey(options, "the brokers' stores") as survey:
-        if survey is None:
-            return
-        partitions = survey.topics.get(topic or "", ())
-        brokers = {broker for each in partitions for broker in each.replicas} or set(survey.brokers)
+    partitions = survey.topics.get(topic or "", ())
+    brokers = {broker for each in partitions for broker in each.replicas} or set(survey.brokers)
+    with short_timeout(survey.pool):
         problems = read_problems(survey)
+    survey.warn_of_notices()
     if unknown := sorted(brokers - problems.versions.keys()):
         warn(f"the remote storage of {brokers_text(unknown)} was not checked; see `kstore cluster status`")
     if obstacles := list(store_obstacles(problems, brokers)):
@@ -45,9 +43,10 @@ def store_obstacles(problems: Problems, brokers: Collection[int]) -> Iterator[st
             yield f"broker {broker} has {store}"
 
 
-def describe_turning_off(options: argparse.Namespace, topic: str) -> str:
-    with optional_survey(options, "the archived offsets") as survey:
-        amount = survey and _only_archived(survey, topic)
+def describe_turning_off(survey: Survey, topic: str) -> str:
+    with short_timeout(survey.pool):
+        amount = _only_archived(survey, topic)
+    survey.warn_of_notices()
     return f"turning tiering off deletes {amount or 'all records'} of {topic} that only the archive holds"
 
 

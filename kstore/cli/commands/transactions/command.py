@@ -92,7 +92,7 @@ def add_commands(commands: Commands) -> None:
     hanging.add_argument("--abort", action="store_true", help="abort them; without it they are only shown")
     for parser in group.choices.values():
         add_json(parser)
-        add_connection(parser, client_options=False)
+        add_connection(parser)
 
 
 def connect(options: argparse.Namespace) -> "ClusterClient":

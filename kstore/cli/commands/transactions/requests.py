@@ -1,23 +1,16 @@
 """Requests of the command line to transaction coordinators."""
 
-import time
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from kstore.cli.terminal.errors import CommandError
-from kstore.error_names import error_codes, error_name
+from kstore.error_names import error_name
 from kstore.model import JsonObject
 
 if TYPE_CHECKING:
     from kstore.cli.clients.cluster_client import ClusterClient
     from kstore.protocol.schema import RequestMessage, ResponseType
-
-TRANSACTION = 1
-RETRIED = error_codes(
-    "COORDINATOR_LOAD_IN_PROGRESS", "COORDINATOR_NOT_AVAILABLE", "NOT_COORDINATOR", "CONCURRENT_TRANSACTIONS"
-)
-RETRY_S = 0.1
 
 
 def check(code: int, what: str) -> None:
@@ -72,19 +65,12 @@ def ask_coordinator(
     version: int,
     code_of: "Callable[[ResponseType], int]",
 ) -> "ResponseType":
-    """The response of the coordinator. Repeats the request while the coordinator is not ready, or the last transaction
-    is being ended. Raises CommandError."""
-    from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest
+    """Raises CommandError, also for an error in the response."""
+    from kstore.cli.clients.pool import TRANSACTION_KEY
 
-    deadline = time.monotonic() + client.timeout
-    while True:
-        found = client.send(FindCoordinatorRequest(key=transactional_id, key_type=TRANSACTION), 1)
-        code = found.error_code
-        if not code:
-            answer = client.send_to(found, request, version)
-            code = code_of(answer)
-            if not code:
-                return answer
-        if code not in RETRIED or time.monotonic() > deadline:
-            check(code, transactional_id)
-        time.sleep(RETRY_S)
+    versions = range(version, version + 1)
+    response = client.ask_coordinator(
+        transactional_id, request, versions, codes=lambda found: [code_of(found)], key_type=TRANSACTION_KEY
+    )
+    check(code_of(response), transactional_id)
+    return response
