@@ -85,7 +85,7 @@ def _guess_delimiter(first_line: str, option: str, warn: Callable[[str], None]) 
     bare = "".join(first_line.split('"')[::2])
     delimiter = max(DELIMITERS, key=bare.count)
     if others := " and ".join(repr(each) for each in DELIMITERS if each != delimiter and each in bare):
-        warn(f"the cells are split at {delimiter!r}, but the first row also has {others}; choose with {option}")
+        warn(f"the delimiter looks like {delimiter!r}, but the first row also has {others}; choose with {option}")
     return delimiter
 
 

@@ -1,11 +1,11 @@
-"""`kstore consume --group` commits the offset of a record only after the record has left the process."""
+"""`kstore consume --group` commits the offset of a record only after the reader of its output has taken it."""
 
 import os
 import resource
 import signal
 import subprocess
 import sys
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -47,6 +47,56 @@ def test_pipe_without_a_reader_skips_no_record(kstore_broker, command):
     with open(writer, "wb") as pipe:
         done = subprocess.run([*command, "-n", "10"], stdout=pipe, stderr=-1, timeout=60)
     assert (done.returncode, done.stderr, committed(kstore_broker)) == (0, b"", 0)
+
+
+@contextmanager
+def piped(command, destination, *options):
+    """Yields `kstore produce`, which reads from `command`. Afterwards it waits until both have exited."""
+    produce = [*command[:3], "produce", "copy", "-b", destination, *options]
+    with subprocess.Popen(command, stdout=-1) as source, subprocess.Popen(produce, stdin=source.stdout) as sink:
+        source.stdout.close()
+        try:
+            yield sink
+            source.wait(60), sink.wait(60)
+        finally:
+            source.kill(), sink.kill()
+
+
+@pytest.mark.linux
+@pytest.mark.parametrize("kind", ["--group", "--share-group"])
+def test_records_that_stay_in_the_pipe_are_printed_again(kstore, kstore_broker, command, kind):
+    kstore_broker.fill("few", ["a", "b"])
+    words = ["consume", "few", kind, "g", "--from-beginning", "-e", "-b", kstore_broker.bootstrap_servers]
+    with subprocess.Popen([*command[:3], *words], stdout=-1, stderr=subprocess.DEVNULL, bufsize=0) as process:
+        assert process.stdout.read(2) == b"a\n"
+    assert kstore(*words).out == "a\nb\n"
+
+
+@pytest.mark.linux
+@pytest.mark.parametrize("form", ["", "--json", pytest.param("-i json", marks=pytest.mark.extended)])
+def test_pipe_into_produce_commits_no_record_that_the_destination_refuses(kstore_broker, command, form):
+    kstore_broker.faults.error("TOPIC_AUTHORIZATION_FAILED", api="Produce", times=None)
+    consume = [*command, "-n", "1", *(["--json"] if form else [])]
+    with piped(consume, kstore_broker.bootstrap_servers, *form.split()) as produce:
+        assert produce.wait(60) == 1
+    assert committed(kstore_broker) == 0
+
+
+@pytest.mark.linux
+@pytest.mark.extended
+def test_pipe_into_produce_loses_nothing_if_the_destination_goes_down(kstore_broker, new_kstore_broker, command):
+    destination = new_kstore_broker()
+    following = [*(each for each in command if each != "-e"), "-X", "auto.commit.interval.ms=50"]
+    with piped(following, destination.bootstrap_servers, "--timeout", "3") as produce:
+        wait_until(lambda: committed(kstore_broker) == COUNT, timeout=60, what="the first commits")
+        destination.faults.disconnect(api="Produce", times=None)
+        kstore_broker.fill("t", ["later"])
+        assert produce.wait(60) == 1
+    assert committed(kstore_broker) == COUNT
+    destination.faults.clear()
+    with piped(command, destination.bootstrap_servers) as produce:
+        assert produce.wait(60) == 0
+    assert [each.value.decode() for each in destination.read("copy")] == [*LINES, "later"]
 
 
 def is_writing_to_a_full_pipe(process):
@@ -91,7 +141,7 @@ def test_group_advances_within_a_batch_behind_a_slow_reader(kstore_broker, comma
     """The output has room for 20 of the 500 records in a batch."""
 
     def has_advanced():
-        process.stdout.read(100)
+        process.stdout.read(3000)
         return committed(kstore_broker)
 
     options = ["-f", "%s" * 30, "-X", "auto.commit.interval.ms=100"]

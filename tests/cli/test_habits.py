@@ -161,7 +161,7 @@ def test_markers_of_transactions_are_no_lag_and_no_records(kstore, broker):
         ('{"value": "v", "timestamp": 1714564800000000}', b"v", "line 1: the timestamp looks like microseconds"),
         ('{"value": null}', None, None),
         ('{"value": "v", "timestamp": 1714564800}', b"v", "line 1: the timestamp looks like seconds"),
-        ('{"value": "v", "timestamp": 0}', b"v", "line 1: a timestamp of 0 or less counts as missing"),
+        ('{"value": "v", "timestamp": 0}', b"v", "line 1: the timestamp 0 becomes 1"),
         ('{"value": {"a": [1.10, 1e400, "é", null]}}', '{"a":[1.10,1e400,"é",null]}'.encode(), None),
     ],
 )
@@ -172,6 +172,16 @@ def test_doubtful_json_gets_one_warning(kstore, broker, tmp_path, line, value, w
     assert [each.value for each in broker.read("t")] == [value, value]
     assert (ran.status, len(ran.err.splitlines())) == (0, int(warning is not None))
     assert (warning or "") in ran.err
+
+
+@pytest.mark.parametrize(("timestamp", "retention_ms", "stored"), [(0, -1, [1]), (0, 1000, []), (-5000, -1, [])])
+def test_early_timestamp_never_becomes_the_current_time(kstore, broker, tmp_path, timestamp, retention_ms, stored):
+    broker.create_topic("t", retention_ms=retention_ms)
+    (tmp_path / "lines").write_text(f'{{"value": "v", "timestamp": {timestamp}}}')
+    ran = kstore("produce", "t", "--json", "-f", tmp_path / "lines")
+    assert (ran.status, "--new-timestamps" in ran.err) == ((0, False) if stored else (1, True))
+    assert [each.timestamp_ms for each in broker.read("t")] == stored
+    assert kstore("produce", "t", "--json", "-f", tmp_path / "lines", "--new-timestamps").status == 0
 
 
 @pytest.mark.kcat

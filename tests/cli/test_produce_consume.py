@@ -88,7 +88,7 @@ def test_json_round_trip(kstore: Kstore, bootstrap: str, topic: str, type_in: Ty
         {"key_base64": "/w==", "value_base64": "AP8=", "headers": [{"key": "b", "value_base64": "/w=="}]},
         {"key": "", "value": "two\nlines", "headers": []},
     ]
-    # librdkafka treats timestamp 0 as missing.
+    # librdkafka cannot send the timestamp 0.
     records = [record | {"timestamp": 1 + number} for number, record in enumerate(records)]
     type_in("".join(json.dumps(record) + "\n" for record in records).encode())
     put = kstore("produce", topic, "--json", "-b", bootstrap)

@@ -154,9 +154,8 @@ def test_null_is_a_tombstone() -> None:
     assert read('{"key": "k", "value": null}', "--json") == [RecordToSend(b"k", None, [])]
 
 
-@pytest.mark.parametrize("timestamp", [-1, -86_400_000])
-def test_negative_timestamp_counts_as_missing(timestamp: int) -> None:
-    (record,) = read(f'{{"value": "v", "timestamp": {timestamp}}}', "--json")
+def test_timestamp_of_minus_one_counts_as_missing() -> None:
+    (record,) = read('{"value": "v", "timestamp": -1}', "--json")
     assert (record.timestamp, "current time" in record.warnings[0]) == (None, True)
 
 
@@ -178,6 +177,6 @@ def test_bad_json_line_ends_the_reading_early(bad: str) -> None:
 def test_doubtful_guess_names_the_option_that_settles_it(
     content: str, option: str, value: bytes, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    read(content, "-i csv")
-    assert option.split()[0] in capsys.readouterr().err
+    with pytest.raises(UsageError, match=r"the first row also has .*; choose with --delimiter"):
+        read(content, "-i csv")
     assert ([each.value for each in read(content, f"-i csv {option}")], capsys.readouterr().err) == ([value], "")

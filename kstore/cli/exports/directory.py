@@ -78,7 +78,7 @@ class ExportDirectory:
                 partition, offset = row.partition, fields.get("offset")
                 if type(offset) is not int or not 0 <= offset < UNREAD:
                     offset = UNREAD
-                timestamp = NO_TIMESTAMP if row.timestamp is None else row.timestamp
+                timestamp = NO_TIMESTAMP if row.timestamp is None else max(NO_TIMESTAMP, row.timestamp)
                 yield partition, Record(offset, timestamp, row.key, row.value, row.headers)
             if saved.checksum not in (None, checksum.hexdigest()):
                 raise ValueError(f"the records do not match their checksum in {MAIN_FILE}; {EDIT_HINT}")

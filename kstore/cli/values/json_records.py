@@ -143,8 +143,8 @@ def warnings_of(row: JsonObject) -> Iterator[str]:
     for name in ("key", "value"):
         if row.get(f"{name}_format") and row.get(f"{name}_base64"):
             yield f'"{name}" was decoded, so the original bytes in "{name}_base64" are written'
-    if (timestamp := row.get("timestamp")) is not None and not parse_timestamp(row):
-        yield "a timestamp of 0 or less counts as missing, so the record gets the current time"
+    if (timestamp := row.get("timestamp")) is not None and parse_timestamp(row) is None:
+        yield "a timestamp of -1 counts as missing, so the record gets the current time"
     elif isinstance(timestamp, int) and timestamp in SECONDS:
         yield "the timestamp looks like seconds; as milliseconds it is in 1970"
     elif isinstance(timestamp, int) and timestamp >= FIRST_MICROSECONDS:
@@ -172,7 +172,7 @@ def parse_timestamp(row: JsonObject) -> int | None:
     """Kafka writes -1 for a missing time, and some clients write times before 1970."""
     text = row.get("timestamp")
     if type(text) is int and text < 0:
-        return None
+        return None if text == -1 else text
     if type(text) is not str:
         return parse_number(row, "timestamp", LAST_TIMESTAMP)
     # Digits alone could be read as a date, too.

@@ -1,7 +1,7 @@
 """The offsets that `kstore consume --group` commits.
 
 librdkafka commits each offset that is stored, in the background and when the consumer leaves its group. So an offset is
-stored only after the records before it have left this process.
+stored only after the reader of the output has taken the records before it.
 """
 
 import shlex

@@ -17,6 +17,7 @@ from kstore.cli.commands.consume.hidden import find_hidden, find_hidden_if_possi
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.held_signals import HeldSignals
 from kstore.cli.terminal.output import timestamp_text, warn
+from kstore.cli.terminal.pipes import Output
 from kstore.cli.terminal.places import BEGINNING, Key, RequestedOffset
 from kstore.cli.terminal.streams import discard_output
 from kstore.cli.values.decoder import TEXT, Decoder
@@ -80,6 +81,7 @@ class Reading:
         self._at_end: set[Key] = set()
         self._finished: set[Key] = set()
         self._offsets = offsets
+        self._output = Output()
         self._offline = OfflinePartitions(connection, consumer, "the other partitions are read meanwhile")
         self._offline.note(connection.metadata(consumer), self._chosen)
         # The partitions that were offline at the start, so that their offsets are still unknown.
@@ -177,6 +179,7 @@ class Reading:
     def _print_batch(self, messages: "list[Message]") -> None:
         """If a write fails, Python may drop what it had buffered. So no further offset is stored then."""
         try:
+            self._output.notice_reader()
             flushed_s = time.monotonic()
             for message in messages:
                 self._on_message(message)
@@ -192,8 +195,10 @@ class Reading:
             raise
 
     def _flush(self) -> None:
-        sys.stdout.flush()
-        if self._offsets is not None:
+        if self._offsets is None:
+            sys.stdout.flush()
+        else:
+            self._output.deliver()
             self._offsets.on_flushed(self._partitions)
 
     def _follow_leaders(self) -> None:

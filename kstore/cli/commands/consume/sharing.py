@@ -5,7 +5,6 @@ them, and brings them closer to a delivery limit.
 """
 
 import argparse
-import sys
 from collections.abc import Callable
 from contextlib import ExitStack
 from typing import TYPE_CHECKING
@@ -20,6 +19,7 @@ from kstore.cli.inspection.groups import SHARE, read_group
 from kstore.cli.inspection.offsets import read_bounds
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.output import warn
+from kstore.cli.terminal.pipes import Output
 from kstore.model import LONG_MAX
 
 if TYPE_CHECKING:
@@ -54,12 +54,14 @@ def consume_shared(options: argparse.Namespace, print_record: "Callable[[Message
         consumer = connection.share_consumer(config)
         at_exit.callback(connection.run_at_most, connection.timeout, consumer.close)
         consumer.subscribe(options.topics)
-        status = 0
+        status, output = 0, Output()
         while left > 0:
             try:
-                count = print_next(connection, consumer, print_record)
+                count = print_next(connection, consumer, print_record, output)
             except BrokenPipeError:
-                warn("the pipe is closed, and the records that were written to it are accepted. Use -n instead of head")
+                warn(
+                    "the pipe is closed, and the records that were read from it may be accepted. Use -n instead of head"
+                )
                 raise
             left -= count
             if not commit_acknowledgements(connection, consumer):
@@ -76,13 +78,16 @@ def records_at_once(count: int | None) -> int:
     return max(each for each in range(1, RECORDS_AT_ONCE + 1) if not (count or 0) % each)
 
 
-def print_next(connection: Connection, consumer: "ShareConsumer", print_record: "Callable[[Message], None]") -> int:
+def print_next(
+    connection: Connection, consumer: "ShareConsumer", print_record: "Callable[[Message], None]", output: Output
+) -> int:
     messages = list(consumer.poll(POLL_S))
+    output.notice_reader()
     for message in messages:
         if message.error() is not None:
             raise CommandError(f"{message.topic()}-{message.partition()}: {connection.explain(message.error())}")
         print_record(message)
-    sys.stdout.flush()
+    output.deliver()
     for message in messages:
         consumer.acknowledge(message)
     return len(messages)

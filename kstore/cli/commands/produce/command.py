@@ -18,6 +18,7 @@ from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.habits import did_you_mean
 from kstore.cli.terminal.held_signals import HeldSignals
 from kstore.cli.terminal.output import count_text, warn
+from kstore.cli.terminal.pipes import Receipts
 from kstore.cli.terminal.progress import Progress
 
 EXAMPLES = """
@@ -150,6 +151,8 @@ def check(options: argparse.Namespace) -> None:
 def run(options: argparse.Namespace) -> int:
     check(options)
     options.topic.encode()  # refuse invalid UTF-8 here, because it crashes the client library
+    if "-" in (options.files or ["-"]):
+        Receipts(sys.stdin)  # The writer has to see the first lock before the first record can fail.
     connection = Connection(options)
     limits = read_limits(connection, options)
     is_idempotent = connection.own_flag("enable.idempotence", default=options.acks == "all")

@@ -55,7 +55,7 @@ def read_records(
     options: argparse.Namespace,
     progress: Progress,
     limits: Limits = DEFAULT_LIMITS,
-    on_waiting: Callable[[], None] = lambda: None,
+    on_waiting: Callable[[], bool] = lambda: True,
 ) -> Iterator[Input]:
     """Raises UsageError, and CommandError for a record that is too large. It does not read all of such a record."""
     for name in options.files or ["-"]:
@@ -136,7 +136,7 @@ def _split(line: bytes, separator: bytes, where: Place) -> RecordToSend:
 def _of_csv(lines: Iterator[str], source: str, options: argparse.Namespace, longest: int) -> Iterator[Input]:
     was_export = False
     layout = Layout(SPELLING, options.delimiter, options.columns, options.has_header)
-    rows = read_rows(lines, layout, lambda text: warn(f"{source}: {text}"), longest)
+    rows = read_rows(lines, layout, _refuse_guess, longest)
     for numbers, row in rows:
         with naming_errors(where := Place(source, numbers[0], numbers[-1])):
             if was_export and not (options.json or is_export(row)):
@@ -148,6 +148,10 @@ def _of_csv(lines: Iterator[str], source: str, options: argparse.Namespace, long
             if record.value is None and not (was_export and "value_base64" in row):
                 raise ValueError(EMPTY_CELL)
             yield Input(where, record)
+
+
+def _refuse_guess(doubt: str) -> None:
+    raise ValueError(doubt)
 
 
 def _record_fields(row: Mapping[str, str | None]) -> JsonObject:

@@ -109,9 +109,8 @@ class Sending:
             raise CommandError(f"{place}: {self._topic}: the topic is compacted, so each record needs a key")
         partition = record.partition if self._keeps_partitions else self._partition
         arguments: dict[str, int] = {} if partition is None else {"partition": partition}
-        if record.timestamp and self._keeps_timestamps:
-            self._check_age(record.timestamp, place)
-            arguments["timestamp"] = record.timestamp
+        if record.timestamp is not None and self._keeps_timestamps:
+            arguments["timestamp"] = self._timestamp_to_send(record.timestamp, place)
         for name, _ in record.headers:
             if "\0" in name:
                 raise CommandError(f"{place}: the header name {name!r:.60} has a NUL, which librdkafka cannot send")
@@ -151,6 +150,18 @@ class Sending:
             self._progress.clear()
             warn(f"{place}: {warning}")
 
+    def _timestamp_to_send(self, timestamp_ms: int, place: Place) -> int:
+        """librdkafka would replace 0 with the current time. Raises CommandError."""
+        if timestamp_ms < 0:
+            raise CommandError(
+                f"{place}: the timestamp {timestamp_ms} is before 1970, which Kafka cannot store; correct it, or add"
+                " --new-timestamps"
+            )
+        self._check_age(timestamp_ms, place)
+        if timestamp_ms == 0:
+            self._warn_once("the timestamp 0 becomes 1, as librdkafka cannot send 0", place)
+        return max(1, timestamp_ms)
+
     def _check_age(self, timestamp_ms: int, place: Place) -> None:
         age_ms, retention_ms = 1000 * time.time() - timestamp_ms, self._limits.retention_ms
         if retention_ms is None:
@@ -179,11 +190,12 @@ class Sending:
         self.poll()
         self._offline.check(self._keys)
 
-    def on_waiting_for_input(self) -> None:
-        """Raises RecordFailedError, KeyboardInterrupt."""
+    def on_waiting_for_input(self) -> bool:
+        """Returns true if all records are acknowledged. Raises RecordFailedError, KeyboardInterrupt."""
         with self._signals.holding():
             self.poll()
             sys.stdout.flush()
+        return not self._unacknowledged
 
     def poll(self) -> None:
         """Takes the responses that have arrived. Raises RecordFailedError."""

@@ -6,6 +6,7 @@ import select
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from kstore.cli.terminal.pipes import Receipts
 from kstore.cli.terminal.progress import Progress
 from kstore.cli.values.json_records import resembles_export
 
@@ -15,15 +16,18 @@ if TYPE_CHECKING:
 GZIP_MAGIC = b"\x1f\x8b\x08"
 BUFFER_BYTES = 64 * 1024
 WAIT_S = 0.1
+# While records await their acknowledgement, the writer of a pipe may await its receipt.
+SHORT_WAIT_S = 0.004
 # A name of a field of JSON, or a cell of a CSV header.
 NAME = re.compile(r'(?:^|(?<=[{,;\t])) ?"?(\w+)"?(?=[:,;\t\r]|$)')
 
 
 class _Watched(io.RawIOBase):
-    def __init__(self, file: io.RawIOBase, progress: Progress, on_waiting: Callable[[], None]) -> None:
+    def __init__(self, file: io.RawIOBase, progress: Progress, on_waiting: Callable[[], bool]) -> None:
         self._file = file
         self._progress = progress
         self._on_waiting = on_waiting
+        self._receipts = Receipts(file)
 
     def readable(self) -> bool:
         return True
@@ -31,17 +35,24 @@ class _Watched(io.RawIOBase):
     def readinto(self, buffer: "WriteableBuffer") -> int:
         size = None
         while size is None:  # Another process may have taken the data from an input that does not block.
-            self._on_waiting()
-            size = self._file.readinto(buffer) if self._is_ready() else None
+            if self._on_waiting():
+                with self._receipts.all_written():
+                    is_ready = self._is_ready(WAIT_S)
+            else:
+                is_ready = self._is_ready(SHORT_WAIT_S)
+            size = self._file.readinto(buffer) if is_ready else None
         self._progress.done += size
         return size
 
-    def _is_ready(self) -> bool:
-        return not isinstance(self._file, io.FileIO) or bool(select.select([self._file], [], [], WAIT_S)[0])
+    def _is_ready(self, wait_s: float) -> bool:
+        return not isinstance(self._file, io.FileIO) or bool(select.select([self._file], [], [], wait_s)[0])
 
 
-def watched(file: io.RawIOBase, progress: Progress, on_waiting: Callable[[], None]) -> io.BufferedReader:
-    """Counts the bytes. It calls `on_waiting` before each read, and repeatedly while no input arrives."""
+def watched(file: io.RawIOBase, progress: Progress, on_waiting: Callable[[], bool]) -> io.BufferedReader:
+    """Counts the bytes. It calls `on_waiting` before each read, and repeatedly while no input arrives.
+
+    That returns true if all records so far are acknowledged.
+    """
     return io.BufferedReader(_Watched(file, progress, on_waiting), BUFFER_BYTES)
 
 

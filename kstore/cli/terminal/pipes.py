@@ -1,0 +1,98 @@
+"""Tells the writer of a pipe when its reader has taken the output. Only then may a group commit its records.
+
+An ordinary reader has taken what is no longer in the pipe. `kstore produce` reads far ahead of its broker, so it also
+sends receipts. They are two locks on the pipe, which end with the process:
+
+    SENDS_RECEIPTS   held from the start
+    ALL_WRITTEN      held while brokers have acknowledged all that was read, and released before the next read
+
+Only Linux has locks on pipes, and tells a writer the number of unread bytes.
+"""
+
+import errno
+import fcntl
+import os
+import select
+import stat
+import struct
+import sys
+import termios
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import Protocol
+
+# The byte that each lock covers.
+SENDS_RECEIPTS, ALL_WRITTEN = 0, 1
+# struct flock: type, whence, start, length, process id.
+LOCK = struct.Struct("hhqqi0q")
+FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1, 20
+
+
+class Stream(Protocol):
+    def fileno(self) -> int: ...
+
+
+def _pipe_of(stream: Stream) -> int | None:
+    with suppress(OSError, ValueError):  # It has no descriptor.
+        if sys.platform == "linux" and stat.S_ISFIFO(os.fstat(stream.fileno()).st_mode):
+            return stream.fileno()
+    return None
+
+
+class Receipts:
+    """The reader's side. It does nothing for other files than pipes."""
+
+    def __init__(self, stream: Stream) -> None:
+        self._pipe = _pipe_of(stream)
+        self._lock(fcntl.LOCK_SH, SENDS_RECEIPTS)
+
+    @contextmanager
+    def all_written(self) -> Iterator[None]:
+        self._lock(fcntl.LOCK_SH, ALL_WRITTEN)
+        try:
+            yield
+        finally:
+            self._lock(fcntl.LOCK_UN, ALL_WRITTEN)
+
+    def _lock(self, operation: int, position: int) -> None:
+        if self._pipe is not None:
+            with suppress(OSError):  # A sandbox may have no such locks. The writer then sees an ordinary reader.
+                fcntl.lockf(self._pipe, operation, 1, position)
+
+
+class Output:
+    """The writer's side: standard output, which may be a pipe."""
+
+    def __init__(self) -> None:
+        self._pipe = _pipe_of(sys.stdout)
+        self._expects_receipts = False
+
+    def notice_reader(self) -> None:
+        """Call it before writing, because a reader that fails at its first record takes its locks with it."""
+        self._expects_receipts = self._expects_receipts or self._is_locked(SENDS_RECEIPTS)
+
+    def deliver(self) -> None:
+        """Flushes, and waits until the reader has taken everything. Raises BrokenPipeError if it leaves before."""
+        sys.stdout.flush()
+        if self._pipe is None:
+            return
+        closing = select.poll()
+        closing.register(self._pipe, select.POLLERR)
+        pause_ms, has_left = FIRST_PAUSE_MS, False
+        while not self._is_taken(self._pipe):
+            if has_left:
+                raise BrokenPipeError(errno.EPIPE, os.strerror(errno.EPIPE))
+            has_left, pause_ms = bool(closing.poll(pause_ms)), min(pause_ms + 1, LONGEST_PAUSE_MS)
+
+    def _is_taken(self, pipe: int) -> bool:
+        """The order matters: only a receipt that is seen after an empty pipe covers its last bytes."""
+        is_empty = not any(fcntl.ioctl(pipe, termios.FIONREAD, bytes(4)))
+        self.notice_reader()
+        return is_empty and (not self._expects_receipts or self._is_locked(ALL_WRITTEN))
+
+    def _is_locked(self, position: int) -> bool:
+        if self._pipe is not None:
+            with suppress(OSError):
+                found = fcntl.fcntl(self._pipe, fcntl.F_GETLK, LOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, position, 1, 0))
+                return bool(LOCK.unpack(found)[0] != fcntl.F_UNLCK)
+        return False
