@@ -9,6 +9,8 @@ from typing import Any
 
 import pytest
 
+from kstore.cli.clients.pool import Pool
+from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest
 from tests.chaos.cluster import eventually
 from tests.cli.run import Kstore, Ran
 from tests.judge.java import free_port
@@ -51,7 +53,7 @@ def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     with ExitStack() as stack:
         zookeeper = stack.enter_context(ZooKeeper(directory / "zookeeper"))
         # A paused broker has to stay registered until a command has assigned a replica to it, even on a busy machine.
-        overrides = STILL | {"zookeeper.session.timeout.ms": "8000"}
+        overrides = STILL | {"zookeeper.session.timeout.ms": "8000", "offsets.topic.replication.factor": "3"}
         members = {number: MAKERS[request.param](directory, number, zookeeper, overrides) for number in IDS}
         for member in members.values():
             stack.enter_context(member)
@@ -330,3 +332,17 @@ def test_commands_outlast_the_death_of_the_controller(ask: Callable[..., Ran], c
     with cluster.without(controller):
         assert "partitions:" in ask("cluster", "status", "--timeout", 3).out
         assert ask("topics", "create", "beside-a-failover", "--replicas", 2, "--timeout", 60).status == 0
+
+
+def test_group_commands_outlast_a_dead_coordinator(ask: Callable[..., Ran], cluster: Cluster, topic: str) -> None:
+    wait_for_order(ask)
+    create_topic(cluster.members.values(), topic, [[1, 2, 3]])
+    partitions_of(ask, topic)
+    reset = ("groups", "reset-offsets", topic, "--topic", topic, "--to", "end", "--execute", "--timeout", 60)
+    eventually(lambda: ask(*reset).status, wanted=lambda status: status == 0)
+    with Pool(cluster.bootstrap, 10) as pool:
+        coordinator = pool.ask_any(FindCoordinatorRequest(key=topic), range(3)).node_id
+    with cluster.without(coordinator):
+        described = ask("groups", "describe", topic, "--members", "--timeout", 60)
+        assert (described.status, described.out.partition("\n")[0]) == (0, f"{topic}: Empty, 0 members"), described
+        assert ask("groups", "delete", topic, "--timeout", 60) == (0, f"deleted {topic}\n", "")

@@ -4,6 +4,7 @@ Each row of `table.py` runs as a real process, and meets each trouble that appli
 """
 
 import os
+import select
 import signal
 import subprocess
 import sys
@@ -84,6 +85,18 @@ def end_of(process):
     out, err = process.communicate(timeout=TIMEOUT_S)
     assert "Traceback" not in (err or ""), err
     return Ended(process.returncode, out or "", err or "")
+
+
+def read_until(process, condition):
+    parts = []
+
+    def has_happened():
+        if select.select([process.stdout], [], [], 0)[0]:
+            parts.append(os.read(process.stdout.fileno(), 1 << 16))
+        return condition()
+
+    wait_until(has_happened, timeout=TIMEOUT_S, what="the request")
+    return b"".join(parts).decode()
 
 
 def run(scene, *options, **streams):
@@ -181,7 +194,8 @@ def test_refusal_is_a_failure(scene, row):
 @rows(lambda row: row.request)
 def test_broker_that_leaves_is_a_failure(scene, row):
     fault = scene.brokers.faults.no_answer(api=row.request, times=None)
-    with started(scene, "--timeout", "1", *(["--wait", "2"] if "--wait" in row.line else [])) as process:
+    options = ["--timeout", "1", *(["--wait", "2"] if "--wait" in row.line else [])]
+    with started(scene, *options, stdout=subprocess.DEVNULL) as process:
         wait_until(lambda: fault.count or process.poll() is not None, timeout=TIMEOUT_S, what=row.request)
         scene.brokers.close()
         assert_fails(end_of(process))
@@ -192,13 +206,17 @@ def test_sigterm_is_never_a_success(scene, row):
     if row.request is not None:
         fault = scene.brokers.faults.delay(1, api=row.request)
     with started(scene, launcher=() if row.request or row.is_endless else ("-c", TERMINATING)) as process:
+        taken = ""
         if row.request is not None:
+            if row.consumed is not None:  # A group commits only what its reader has taken.
+                taken = read_until(process, lambda: fault.count)
             fault.wait(TIMEOUT_S)
             process.terminate()
         elif row.is_endless:
             process.stdout.readline()
             process.terminate()
         ended = end_of(process)
+    ended = ended._replace(out=taken + ended.out)
     if ended.status == row.status:  # On a busy machine, the command may have finished before the signal.
         assert (row.request is not None, row.prints in ended.out) == (True, True), ended
         assert_changed(scene, row)
