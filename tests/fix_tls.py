@@ -9,6 +9,7 @@ from kstore.client.login import VERSION, LoginRequests
 from kstore.clock import Clock
 from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.security.jaas import Login
+from kstore.security.sasl import SaslClient
 from tests.fix_broker import Broker, Client, StartBroker
 from tests.judge.secured_listeners import PASSWORD, PROTOCOLS, USER, Pki, secured_config
 
@@ -44,7 +45,7 @@ def connect(target: Broker | Mapping[str, int], listener: str, context: ssl.SSLC
 
 
 def log_in(client: Client, mechanism: str = "PLAIN", password: str = PASSWORD, name: str = USER) -> None:
-    requests, response = LoginRequests(mechanism, Login(name, password)), None
+    requests, response = LoginRequests(SaslClient(mechanism, Login(name, password))), None
     while (request := requests.next_request(response)) is not None:
         response = client.ask(request, VERSION)
 

@@ -73,7 +73,9 @@ def test_records_that_stay_in_the_pipe_are_printed_again(kstore, kstore_broker, 
 
 
 @pytest.mark.linux
-@pytest.mark.parametrize("form", ["", "--json", pytest.param("-i json", marks=pytest.mark.extended)])
+@pytest.mark.parametrize(
+    "form", ["", *(pytest.param(each, marks=pytest.mark.extended) for each in ("--json", "-i json"))]
+)
 def test_pipe_into_produce_commits_no_record_that_the_destination_refuses(kstore_broker, command, form):
     kstore_broker.faults.error("TOPIC_AUTHORIZATION_FAILED", api="Produce", times=None)
     consume = [*command, "-n", "1", *(["--json"] if form else [])]

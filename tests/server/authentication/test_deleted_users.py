@@ -9,6 +9,7 @@ from kstore.client.login import VERSION, LoginRequests
 from kstore.errors import SaslAuthenticationError
 from kstore.protocol.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
 from kstore.security.jaas import Login
+from kstore.security.sasl import SaslClient
 from kstore.testing import EphemeralCluster
 from tests.fix_broker import Client, fetch_request
 from tests.fix_tls import StartSecured, connect, is_served, log_in
@@ -53,7 +54,7 @@ def test_login_that_began_before_the_deletion_fails(start_secured: StartSecured)
     broker = start_secured()
     with connect(broker, "PLAINTEXT") as admin, connect(broker, "SASL_PLAINTEXT") as client:
         add_scram_user(admin)
-        requests, response = LoginRequests(SHA_512, Login(USER, PASSWORD)), None
+        requests, response = LoginRequests(SaslClient(SHA_512, Login(USER, PASSWORD))), None
         for _ in range(2):
             response = client.ask(requests.next_request(response), VERSION)
         delete_user(admin)
