@@ -18,6 +18,7 @@ from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.habits import did_you_mean
 from kstore.cli.terminal.held_signals import HeldSignals
 from kstore.cli.terminal.output import count_text, warn
+from kstore.cli.terminal.pipes import Receipts
 from kstore.cli.terminal.progress import Progress
 
 EXAMPLES = """
@@ -109,7 +110,7 @@ def add_commands(commands: Commands) -> None:
         default="all",
         help="which replicas must acknowledge a record (default: all); with 0, the command cannot notice a lost record",
     )
-    add_connection(parser, outlasts_failover=True)
+    add_connection(parser, uses_librdkafka=True, outlasts_failover=True)
 
 
 def delimiter(text: str) -> str:
@@ -150,8 +151,10 @@ def check(options: argparse.Namespace) -> None:
 def run(options: argparse.Namespace) -> int:
     check(options)
     options.topic.encode()  # refuse invalid UTF-8 here, because it crashes the client library
+    if "-" in (options.files or ["-"]):
+        Receipts(sys.stdin)  # The writer has to see the first lock before the first record can fail.
     connection = Connection(options)
-    limits = read_limits(connection, options.topic, options.compression)
+    limits = read_limits(connection, options)
     is_idempotent = connection.own_flag("enable.idempotence", default=options.acks == "all")
     config = limits.client_config() | {
         "acks": options.acks,
