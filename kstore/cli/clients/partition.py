@@ -26,13 +26,13 @@ class Partition(NamedTuple):
     def lacks_replicas(self) -> bool:
         return self.leader is None or len(self.isr) + len(self.copying) < len(self.replicas)
 
-    def state(self, min_isr: int, *, has_older_leader: bool = False) -> str | None:
+    def state(self, min_isr: int, *, has_kafka_leader: bool = False) -> str | None:
         """The problem of the partition, or None. `min_isr` has no effect above the number of replicas.
 
-        In that number, Kafka and kstore 0.5.0 include the replicas that are still being copied.
+        In that number, Kafka includes the replicas that are still being copied.
         """
         if self.leader is None:
             return OFFLINE
-        if len(self.isr) < min(min_isr, len(self.replicas) - (0 if has_older_leader else len(self.copying))):
+        if len(self.isr) < min(min_isr, len(self.replicas) - (0 if has_kafka_leader else len(self.copying))):
             return UNDER_MIN_ISR
         return SHORT if self.lacks_replicas else None

@@ -43,7 +43,7 @@ def add_commands(commands: Commands) -> None:
         type=str.upper,
         choices=tuple(MECHANISM_IDS),
         default="SCRAM-SHA-512",
-        help="how often the password is hashed (default: %(default)s)",
+        help="the mechanism with which the user logs in (default: %(default)s)",
     )
     add.add_argument(
         "--iterations",

@@ -70,10 +70,10 @@ def status_of(
     controller_id: int,
     partitions: Sequence[Partition],
     min_isr: Mapping[str, int],
-    older_brokers: Set[int],
+    kafka_brokers: Set[int],
 ) -> Status:
     """`min_isr` needs only the `topics_out_of_sync`."""
-    rows = [row_of(each, min_isr, older_brokers) for each in partitions if each.lacks_replicas or each.copying]
+    rows = [row_of(each, min_isr, kafka_brokers) for each in partitions if each.lacks_replicas or each.copying]
     controller = controller_id if controller_id in nodes else None
     return Status(
         cluster_id,
@@ -146,12 +146,12 @@ def _summary(numbers: Sequence[int]) -> str:
     return f"{len(numbers)} partitions: {', '.join(shown)}{', ...' if runs[MAX_RUNS:] else ''}"
 
 
-def row_of(partition: Partition, min_isr: Mapping[str, int], older_brokers: Set[int]) -> JsonObject:
+def row_of(partition: Partition, min_isr: Mapping[str, int], kafka_brokers: Set[int]) -> JsonObject:
     needed = min_isr.get(partition.topic, 1)
     return {
         "topic": partition.topic,
         "partition": partition.number,
-        "state": partition.state(needed, has_older_leader=partition.leader in older_brokers),
+        "state": partition.state(needed, has_kafka_leader=partition.leader in kafka_brokers),
         "leader": partition.leader,
         "replicas": partition.replicas,
         "isr": partition.isr,

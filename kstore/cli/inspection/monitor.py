@@ -206,4 +206,4 @@ def surveyed_status(survey: Survey, partitions: list[Partition], problems: Probl
     configs = read_topic_configs(survey, health.topics_out_of_sync(partitions), [MIN_ISR])
     min_isr = {topic: int(each["value"] or 1) for topic, found in configs.items() for each in found}
     nodes = {id: (str(address), survey.racks[id]) for id, address in survey.brokers.items()}
-    return health.status_of(survey.cluster_id, nodes, survey.controller_id, partitions, min_isr, problems.older_brokers)
+    return health.status_of(survey.cluster_id, nodes, survey.controller_id, partitions, min_isr, problems.kafka_brokers)

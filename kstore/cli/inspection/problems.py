@@ -257,7 +257,7 @@ class Problems(NamedTuple):
         return {broker: reason for broker, reason in self.unknown.items() if reason not in (DENIED, NOT_REPORTED)}
 
     @property
-    def older_brokers(self) -> set[int]:
+    def kafka_brokers(self) -> set[int]:
         """The brokers that run Kafka."""
         return {broker for broker, version in self.versions.items() if version == KAFKA}
 

@@ -177,10 +177,10 @@ class _Check:
     def stopped_writes(self) -> Iterator[str]:
         """Any of the original replicas may become the leader during the copy."""
         found: dict[tuple[int, int, int], set[str]] = {}
-        older = self._state.problems.older_brokers
+        kafkas = self._state.problems.kafka_brokers
         for key in filter(self._plan.receivers, self._plan.changes):
             original = self._state.original(key)
-            for broker in older.intersection(original):
+            for broker in kafkas.intersection(original):
                 if (min_isr := int(self._values.get((broker, key[0]), {}).get(MIN_ISR, 1))) > len(original):
                     found.setdefault((broker, min_isr, len(original)), set()).add(key[0])
         for (broker, min_isr, count), topics in sorted(found.items()):
