@@ -45,7 +45,7 @@ from kstore.log.partition.partition_log import FetchData, PartitionLog
 from kstore.log.recoveries import FlushNotes, begin_recoveries
 from kstore.log.segment.page_cache_warmup import warm_page_cache
 from kstore.log.storage.files import Directory
-from kstore.log.storage.log_dir import DISK_FAILURE_ERRNOS, LIBRARY_POLICY
+from kstore.log.storage.log_dir import DISK_FAILURE_ERRNOS
 from kstore.model import LONG_MAX, TopicPartition
 from kstore.replica.partition import Partition
 
@@ -221,7 +221,7 @@ class LocalHost(HostCore, Tending):
         # Called at the end of `close`.
         self.on_closed: Callable[[], object] = lambda: None
         for log_dir in logs.dirs:
-            log_dir.policy, log_dir.has_single_log = LIBRARY_POLICY, not is_store
+            log_dir.has_single_log = not is_store
         Tending.__init__(self, name, logs, clock)
         if logs.has_cleaner:
             import_cleaner()

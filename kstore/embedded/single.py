@@ -34,6 +34,7 @@ from kstore.log.storage.directory import (
     parse_partition_dir_name,
 )
 from kstore.log.storage.disk_space import needs_space_for_empty_files
+from kstore.log.storage.log_dir import LIBRARY_POLICY
 from kstore.replica.partition import Partition
 
 logger = logging.getLogger(__name__)
@@ -107,6 +108,7 @@ def load_single(logs: LogManager, directory: str, now_ms: int) -> Partition:
 
     Raises KafkaStorageError if it is damaged, or is known to lack flushed records.
     """
+    logs.dirs[0].policy = LIBRARY_POLICY  # The last writer may have had other options.
     with logs.refusing_losses():
         logs.load_all(now_ms)
     for topic_partition, reason in logs.offline.items():

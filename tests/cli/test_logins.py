@@ -253,3 +253,9 @@ def test_token_is_replaced_before_it_expires(monkeypatch):
             source.token(10)
             counts.append(len(forms))
     assert counts == [1, 1, 2]
+    monkeypatch.setattr(source, "_post", lambda timeout_s: (503, b""))
+    monkeypatch.setattr(oauth, "time", SimpleNamespace(monotonic=lambda: 150))
+    assert source.token(10) == "a"
+    monkeypatch.setattr(oauth, "time", SimpleNamespace(monotonic=lambda: 151))
+    with pytest.raises(oauth.ProviderError, match="HTTP status 503"):
+        source.token(10)

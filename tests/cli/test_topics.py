@@ -112,7 +112,7 @@ def test_refused_change_gives_one_line(
         (("alter", "x", "--config", "retention.ms"), "--config retention.ms: give KEY=VALUE"),
         (("create",), "the following arguments are required: TOPIC (see `kstore topics create --help`)"),
         (("create", "x", "--partitions", "0"), "0 is not in [1, 100000]"),
-        (("list", "-X", "nonsense=1"), "-X: this command does not support nonsense;"),
+        (("list", "-X", "nonsense=1"), "-X: kstore's own client does not support nonsense;"),
         (("list", "-X", "nonsense"), "-X nonsense: give KEY=VALUE"),
         (("list", "--timeout", "soon"), "--timeout: invalid seconds value: 'soon'"),
     ],

@@ -26,7 +26,7 @@ URL_KEY = "sasl.oauthbearer.token.endpoint.url"
 MAX_BYTES = 1024 * 1024
 # For a provider that does not tell the lifetime.
 DEFAULT_LIFETIME_S = 60
-# A token is used for this part of its lifetime, because a broker ends the session when the token expires.
+# A token is renewed after this part of its lifetime, because a broker ends the session when the token expires.
 USED_FRACTION = 0.5
 TOKEN = re.compile(r"[-\w~+/.]+=*", re.ASCII)
 ERROR_CODE = re.compile("(invalid|unauthorized|unsupported|access|temporarily|server)_[a-z_]{1,30}")
@@ -48,16 +48,23 @@ class TokenSource:
             raise ConfigError(f"{URL_KEY} must begin with https:// or http://, and contain no user or password")
         self._lock = threading.Lock()
         self._token = ""
-        self._renewal_due_s = 0.0
+        self._renewal_due_s = self._expiry_s = 0.0
 
     def token(self, timeout_s: float) -> str:
-        """Raises ProviderError."""
+        """Raises ProviderError, unless the previous token is still valid."""
         with self._lock:
             if not self._token or time.monotonic() >= self._renewal_due_s:
-                began_s = time.monotonic()
-                self._token, lifetime_s = self._parse(*self._post(timeout_s))
-                self._renewal_due_s = began_s + USED_FRACTION * lifetime_s
+                try:
+                    self._renew(timeout_s)
+                except ProviderError:
+                    if not self._token or time.monotonic() >= self._expiry_s:
+                        raise
             return self._token
+
+    def _renew(self, timeout_s: float) -> None:
+        began_s = time.monotonic()
+        self._token, lifetime_s = self._parse(*self._post(timeout_s))
+        self._renewal_due_s, self._expiry_s = began_s + USED_FRACTION * lifetime_s, began_s + lifetime_s
 
     def forget_token(self) -> None:
         with self._lock:

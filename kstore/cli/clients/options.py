@@ -117,7 +117,7 @@ def key_values(words: list[str], option: str) -> dict[str, str]:
 
 def unsupported_text(keys: list[str]) -> str:
     names = ", ".join(keys)
-    return f"this command does not support {names}; only produce, consume and forward take all keys of librdkafka"
+    return f"kstore's own client does not support {names}; librdkafka only sends and reads records"
 
 
 def client_properties(

@@ -22,7 +22,7 @@ from kstore.log.file_table import CLEANER_OFFSET_CHECKPOINT, LOG_START_OFFSET_CH
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.segment import Segment
 from kstore.log.storage.directory import LOG_SUFFIX, SEGMENT_SUFFIXES, DiskDirectory, file_name, offset_of
-from kstore.log.storage.log_dir import CHECKPOINTS, LogDir
+from kstore.log.storage.log_dir import CHECKPOINTS, LIBRARY_POLICY, LogDir
 from kstore.model import TopicPartition
 
 
@@ -88,6 +88,7 @@ class MaintainedLogs(LogManager):
     def __init__(self, root: str, config: LogConfig, *, is_last: bool) -> None:
         super().__init__([root], config, takes_locks=False)
         self.dirs[:] = [UncutLogDir(root)]
+        self.dirs[0].policy = LIBRARY_POLICY
         self._is_last = is_last
 
     def load_up_to(self, name: TopicPartition, end: LogEnd, start_offset: int, now_ms: int) -> MaintainedLog:

@@ -5,8 +5,8 @@
 3. After an unclean shutdown, recover everything from the recovery point on (rule recovery-bounds).
 4. Rebuild leader epochs and producer state where their files do not cover the log.
 
-A log that was closed cleanly costs one look at its last segment (LogLoader.scala). A standalone broker also reads the
-end of each other one (`known_loss`).
+A log that was closed cleanly costs one look at its last segment (LogLoader.scala). A standalone broker and the
+library also read the end of each other one (`known_loss`).
 """
 
 import logging

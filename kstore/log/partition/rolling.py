@@ -6,6 +6,7 @@ not wait: an append has already waited for the sync, and background tasks ask `p
 """
 
 import logging
+import os
 
 from kstore.errors import NotCachedError, RecordListTooLargeError
 from kstore.log.config import LogConfig
@@ -100,7 +101,8 @@ def _check_path(log: LogState) -> None:
 
     Raises KafkaStorageError, OSError.
     """
-    if log.directory.size_of(log._active.file_names()[0]) < log._active.size:
+    found = os.stat(f"{log.directory.path}/{log._active.file_names()[0]}")
+    if found.st_size < log._active.size or not os.path.samestat(found, os.fstat(log._active.records.fileno())):
         # `fail` would mark the other directory.
         log.log_dir.failure = "its files were moved, shortened or replaced while it was open"
         log.log_dir.check()

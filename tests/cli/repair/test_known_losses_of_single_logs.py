@@ -1,11 +1,12 @@
 """A log of the library that is known to lack records does not open, until they are given up."""
 
+import os
 import shlex
 import shutil
 
 import pytest
 
-from kstore import Log
+from kstore import Log, ManualClock
 from kstore.errors import KafkaStorageError
 from tests.slips.slips import LOSSES
 
@@ -44,3 +45,20 @@ def test_log_opens_again_when_its_directory_is_back(tmp_path, shared):
     shutil.move(tmp_path / "away", partition)
     with Log.open(tmp_path / "events", shared=shared) as log:
         assert len(list(log)) == RECORDS
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_unflushed_records_of_another_writer_are_no_known_loss(tmp_path, shared):
+    clock = ManualClock()
+    with Log.open(tmp_path / "running", durable=False, background=False, clock=clock) as log:
+        log.append("flushed")
+        log.flush()
+        flushed_bytes = log.size_in_bytes
+        log.append("unflushed")
+        clock.advance(6000)
+        log.tend()
+        path = shutil.copytree(tmp_path / "running", tmp_path / "cut")
+    assert (path / "replication-offset-checkpoint").read_text().endswith("log 0 2\n")
+    os.truncate(next(path.glob("log-0/*.log")), flushed_bytes)
+    with Log.open(path, shared=shared) as log:
+        assert [record.value for record in log] == [b"flushed"]

@@ -63,10 +63,13 @@ def test_readers_of_a_deleted_log_leave_its_successor_alone(tmp_path, request, s
     assert drain(new.queue(path=queue.path)) == offsets(new.cursor(path=cursor.path)) == [0, 1, 2]
 
 
-def test_log_creates_no_segment_in_a_copy_that_has_replaced_it(tmp_path):
+@pytest.mark.parametrize("padding", [0, 4096])
+def test_log_creates_no_segment_in_a_copy_that_has_replaced_it(tmp_path, padding):
     log = kstore.Log.open(tmp_path / "log", segment_bytes=1024)
     log.append(bytes(400))
     shutil.copytree(tmp_path / "log", tmp_path / "copy")
+    with next(tmp_path.glob("copy/log-0/*.log")).open("ab") as segment:
+        segment.write(bytes(padding))
     log.append(bytes(400))
     (tmp_path / "log").rename(tmp_path / "old")
     (tmp_path / "copy").rename(tmp_path / "log")

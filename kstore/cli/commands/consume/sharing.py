@@ -37,6 +37,8 @@ REFUSED = {"start": "--from"} | {
 def consume_shared(options: argparse.Namespace, print_record: "Callable[[Message], None]") -> int:
     if given := [flag for name, flag in REFUSED.items() if getattr(options, name) not in (None, False, [])]:
         raise UsageError(f"--share-group takes the records that the group hands out: leave out {' and '.join(given)}")
+    if options.exit_at_end:
+        ClusterClient.from_options(options).close()  # so that it refuses a key before any record is accepted
     connection, group, left = Connection(options), options.share_group, options.count or LONG_MAX
     probe = connection.producer({})  # A share consumer cannot ask for metadata.
     for topic in options.topics:

@@ -10,7 +10,8 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from kstore.cli.clients.librdkafka import ClientConfig, Connection
-from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.cli.terminal.output import warn
 
 # The defaults of batch.size. A topic that works with Java's producers accepts batches of their size.
 LIBRDKAFKA_BATCH_BYTES, JAVA_BATCH_BYTES = 1_000_000, 16_384
@@ -66,7 +67,10 @@ def read_limits(connection: Connection, options: argparse.Namespace) -> Limits:
     """The defaults apply if the settings cannot be read, as without the permission or with Kerberos."""
     settings: dict[str, Setting] = {}
     with suppress(CommandError):  # If no broker responds, the producer reports it.
-        settings = _read_settings(options)
+        try:
+            settings = _read_settings(options)
+        except UsageError as error:
+            warn(f"the topic's size limit and retention are not checked: {error}")
     sizes = {settings[key].origin: int(settings[key].value) for key in SIZE_KEYS if key in settings}
     values = {key: each.value for key, each in settings.items()}
     limits = Limits(needs_key="compact" in values.get(POLICY, ""), retention_ms=_retention_ms(values))
