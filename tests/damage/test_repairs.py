@@ -9,12 +9,13 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
+from kstore.cli.main import main
 from kstore.errors import CorruptRecordError, KafkaStorageError
 from kstore.server.metrics.damage_metrics import damage_metrics
 from tests.cli.run import commit
 from tests.damage.cluster import KEY, TOPIC, Cluster
 from tests.damage.harm import FIELDS, batches_in, flip, overwrite
-from tests.log.build import batch, content
+from tests.log.build import batch, content, marker
 
 GROUPS = "__consumer_offsets"
 
@@ -205,18 +206,52 @@ def test_leader_of_a_compacted_log_without_exact_bytes_resigns_and_copies(tmp_pa
             cluster.wait_until_whole(expected)
 
 
-@pytest.mark.parametrize(("size", "offset_of_old"), [(3, 3), (1, 2)], ids=["repaired", "skipped"])
-@pytest.mark.parametrize("field", ["last offset", "base offset", pytest.param("length", marks=pytest.mark.slow)])
-def test_coordinator_loses_at_most_the_damaged_commit(tmp_path, size, offset_of_old, field):
-    with Cluster(tmp_path, size, **{"log.index.interval.bytes": "1"}) as cluster:
-        cluster.brokers.create_topic(TOPIC)
-        for group, offset in [("old", 2), ("old", 3), ("billing", 49), ("billing", 50)]:
-            commit(cluster.brokers.bootstrap_servers, group, TOPIC, {0: offset})
-        node = cluster.nodes.get(cluster.brokers.coordinator("old"))
+@pytest.mark.parametrize("size", [1, 3])
+def test_scrub_rebuilds_removed_transaction_indexes(tmp_path, size):
+    with Cluster(tmp_path, size) as cluster:
+        cluster.write(random.Random(5))
+        cluster.append([batch(producer_id=9, producer_epoch=0, base_sequence=0, transactional=True)])
+        cluster.append([marker(9, commit=False)])
+        expected = cluster.content(node := cluster.leader)
         cluster.nodes.stop(node)
-        flip_batch(cluster.segments(node, GROUPS)[0], 1, field, 0x40)
+        indexes = sorted(Path(node.path, str(KEY)).glob("*.txnindex"))
+        assert indexes[-1].stem == cluster.segments(node)[-1].stem
+        for index in indexes:
+            index.unlink()
         cluster.nodes.start(node)
-        if size > 1:
-            cluster.brokers.faults.move_coordinator("old", to=node.id)
+        cluster.scrub(node)
+        cluster.wait(lambda: cluster.content(node) == expected, "the aborted transactions are back")
+
+
+def damage_a_commit(cluster, field):
+    """Damages the last commit of the group "old" while its coordinator is stopped. Returns that node."""
+    cluster.brokers.create_topic(TOPIC)
+    for group, offset in [("old", 2), ("old", 3), ("billing", 49), ("billing", 50)]:
+        commit(cluster.brokers.bootstrap_servers, group, TOPIC, {0: offset})
+    node = cluster.nodes.get(cluster.brokers.coordinator("old"))
+    cluster.nodes.stop(node)
+    flip_batch(cluster.segments(node, GROUPS)[0], 1, field, 0x40)
+    cluster.nodes.start(node)
+    return node
+
+
+@pytest.mark.parametrize("field", ["last offset", "base offset", pytest.param("length", marks=pytest.mark.slow)])
+def test_coordinator_gets_a_damaged_commit_from_another_replica(tmp_path, field):
+    with Cluster(tmp_path, 3, **{"log.index.interval.bytes": "1"}) as cluster:
+        cluster.brokers.faults.move_coordinator("old", to=damage_a_commit(cluster, field).id)
         assert cluster.brokers.committed_offsets("billing") == {KEY: 50}
-        assert cluster.brokers.committed_offsets("old") == {KEY: offset_of_old}
+        assert cluster.brokers.committed_offsets("old") == {KEY: 3}
+
+
+@pytest.mark.parametrize(("field", "options", "offset"), [("base offset", [], 3), ("last offset", ["--give-up"], 2)])
+def test_coordinator_waits_for_the_operator_without_an_intact_copy(tmp_path, caplog, field, options, offset):
+    with Cluster(tmp_path, 1, **{"log.index.interval.bytes": "1"}) as cluster:
+        node = damage_a_commit(cluster, field)
+        cluster.wait(lambda: f"{GROUPS}-0 cannot be loaded: offsets 1 to " in caplog.text, "the refusal")
+        assert not node.host.app.context.groups.runner_at(0).shard.is_loaded
+        assert main(["cluster", "status", "-b", cluster.brokers.bootstrap_servers]) == 5
+        cluster.nodes.stop(node)
+        assert main(["log", "repair", f"{node.path}/{GROUPS}-0", "--execute", *options]) == 0
+        cluster.nodes.start(node)
+        assert cluster.brokers.committed_offsets("billing") == {KEY: 50}
+        assert cluster.brokers.committed_offsets("old") == {KEY: offset}

@@ -1,6 +1,7 @@
 """Reads a log for a coordinator, which must not decide on a part of its records.
 
-At damage it waits for the check and the repair. It skips only batches of which no replica has a sound copy.
+At damage it waits for the check and the repair. If no replica has an intact copy, it fails, because only an
+operator may give records up. To wait then would hold up the partitions that are loaded after this one.
 """
 
 import asyncio
@@ -14,6 +15,7 @@ from kstore._native.storage.file_records import FileSlice
 from kstore.errors import CorruptRecordError
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.damaged_range import AwaitsRepairError, LostRecordsError
+from kstore.log.storage.directory import shell_word
 
 logger = logging.getLogger(__name__)
 
@@ -26,12 +28,12 @@ async def sound_reads(
     offset: int,
     end_offset: int,
     max_bytes: int,
-    on_lost: Callable[[], object] = lambda: None,
+    on_lost: Callable[[], object] | None = None,
 ) -> AsyncIterator[memoryview]:
     """The bytes of the batches from `offset` on that begin before `end_offset`, until `current_log` returns None.
 
-    `on_lost` is called for each skipped range. The partition may be moved to another log meanwhile.
-    Raises KafkaError, OSError.
+    A caller that can decide safely without lost records passes `on_lost`, which is called for each skipped range.
+    The partition may be moved to another log meanwhile. Raises KafkaError, OSError.
     """
     loop, is_waiting = asyncio.get_running_loop(), False
     while offset < end_offset and (log := current_log()) is not None:
@@ -43,6 +45,11 @@ async def sound_reads(
             if next_offset == offset:
                 log.request_check(found.segment_base_offset)
         except LostRecordsError as error:
+            if on_lost is None:
+                raise CorruptRecordError(
+                    f"{error.damaged} are damaged, and have no intact copy. Stop the broker, and run `kstore log repair"
+                    f" {shell_word(log.directory.path)} --execute`, if necessary with --from BACKUP or --give-up"
+                ) from error
             logger.error("%s: %s are passed over, because they are damaged", log.topic_partition, error.damaged)
             on_lost()
             offset = error.damaged.end_offset

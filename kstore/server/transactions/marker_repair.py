@@ -203,9 +203,14 @@ class MarkerRepair:
 async def _batches(
     context: "CoreContext", key: TopicPartition, offset: int, end_offset: int
 ) -> AsyncIterator[RecordBatch]:
-    """The intact batches from `offset` on that begin before `end_offset`."""
+    """The intact batches from `offset` on that begin before `end_offset`.
+
+    Lost records of one partition must not stop the coordinator. `are_complete` notices the gap that they leave.
+    """
     slices = TimeSlices()
-    async for batches in sound_reads(context.cold_reads, lambda: _log_of(context, key), offset, end_offset, READ_BYTES):
+    async for batches in sound_reads(
+        context.cold_reads, lambda: _log_of(context, key), offset, end_offset, READ_BYTES, on_lost=lambda: None
+    ):
         for batch in iter_batches(batches):
             yield batch
             await slices.give_way()

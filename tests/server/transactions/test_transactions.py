@@ -407,7 +407,7 @@ def test_many_transactions_time_out_together(start_broker):
     assert committed_values(client) == []
 
 
-def test_batch_of_the_coordinator_with_a_wrong_crc_is_passed_over(start_broker, tmp_path, caplog):
+def test_coordinator_does_not_load_past_a_batch_with_a_wrong_crc(start_broker, tmp_path, caplog):
     broker = start_broker(overrides={"transaction.state.log.num.partitions": "1"})
     for name in ("damaged", "intact"):
         TransactionalProducer(broker.connect(), name)
@@ -415,9 +415,8 @@ def test_batch_of_the_coordinator_with_a_wrong_crc_is_passed_over(start_broker, 
     (segment,) = (tmp_path / "data" / f"{TRANSACTIONS_TOPIC}-0").glob("*.log")
     segment.write_bytes(segment.read_bytes().replace(b"damaged", b"changed"))
     broker = start_broker()
-    broker.wait_for(lambda app: app.context.transactions.runner_at(0).shard.is_loaded)
-    assert broker.call(lambda app: [name for name, _ in app.context.transactions.listed()]) == ["intact"]
-    assert "are passed over, because they are damaged" in caplog.text
+    broker.wait_for(lambda _: "cannot be loaded: offsets 0 to 0 are damaged" in caplog.text)
+    assert not broker.call(lambda app: app.context.transactions.runner_at(0).shard.is_loaded)
 
 
 def test_new_coordinator_writes_no_marker_before_the_decision_is_committed(start_broker):
