@@ -38,6 +38,7 @@ from kstore.log.dirs.stamp import NO_STAMP, begin_stamps, registration_id
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, INCARNATION_FILE, META_PROPERTIES
 from kstore.log.storage.checkpoint_file import read_file, replace_file
 from kstore.log.storage.log_dir import TRANSIENT_ERRNOS, LogDir
+from kstore.log.storage.lost_pages import has_failed
 from kstore.model import random_uuid, uuid_from_text, uuid_to_text
 
 log = logging.getLogger(__name__)
@@ -97,6 +98,8 @@ class Incarnation:
         self._registration = registration_id(self.stamp)
 
     def _keep(self, log_dir: LogDir) -> Proof:
+        if has_failed(log_dir.path):  # The last process may have exited before it could end the incarnation.
+            log_dir.remove_incarnation()
         marker = read_file(os.path.join(log_dir.path, CLEAN_SHUTDOWN_FILE))
         proof = self._read(log_dir, has_marker=marker is not None)
         if marker is not None:

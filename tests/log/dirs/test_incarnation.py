@@ -10,6 +10,7 @@ from kstore.log.dirs.incarnation import Incarnation
 from kstore.log.dirs.log_dirs import end_incarnation
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, INCARNATION_FILE
 from kstore.log.storage.log_dir import LogDir
+from kstore.log.storage.lost_pages import unmark_failed
 
 
 class Start:
@@ -74,6 +75,13 @@ def test_proof_of_a_clean_shutdown_survives_failed_starts_and_reboots(root, firs
         assert Start(root, boot=boot).claim()[:2] == (first, 7)
     Start(root, boot="boot 4").register(8)
     assert_in_doubt(Start(root, boot="boot 5").claim(), first)
+
+
+def test_proof_ends_with_a_disk_error_even_if_the_process_dies_at_once(root, first):
+    LogDir(str(root / "b")).fail("flushing", OSError(errno.EIO, "Input/output error"))
+    assert_in_doubt(Start(root).claim(), first)
+    unmark_failed(str(root / "b"))  # The logs are loaded, and the start fails before it registers.
+    assert_in_doubt(Start(root).claim(), first)
 
 
 def test_epoch_of_kafkas_shutdown_counts(root):
