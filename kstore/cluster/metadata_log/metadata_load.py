@@ -1,7 +1,8 @@
 """Reads the metadata log when a broker starts: the newest snapshot, then the records behind it.
 
 A crash may leave an incomplete batch at the end. It is removed, because it was never acknowledged. Damage anywhere else
-stops the start, because recovery would truncate committed records (KafkaMetadataLog.scala, LogLoader.scala).
+stops the start, because recovery would truncate committed records (KafkaMetadataLog.scala, LogLoader.scala). So does
+an end below the flushed offset that the broker has noted in `.kstore_recoveries`.
 """
 
 import mmap
@@ -15,7 +16,11 @@ from kstore.cluster.metadata_log.metadata_replay import MetadataReplay
 from kstore.cluster.metadata_log.quorum_state import read_quorum_state
 from kstore.cluster.metadata_log.snapshot import find_snapshots, read_batches
 from kstore.errors import CorruptRecordError
+from kstore.log.file_table import RECOVERIES_FILE
+from kstore.log.partition.known_loss import is_restored
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.recoveries import read_flushed_offset
+from kstore.log.storage.cached_file import changed_ns
 
 READ_BYTES = 1024 * 1024
 MAGIC_AT = 16  # position of a batch's magic byte, which is 2
@@ -69,9 +74,9 @@ def mentions(directory: str, text: bytes) -> bool:
 def read_image(directory: str, node_id: int | None = None) -> ClusterImage:
     """The image that `load` would give, without a change to the files. Raises the errors of `load`, OSError.
 
-    With `node_id`, that node must be the only voter.
+    With `node_id`, that node must be able to start: it is the only voter, and the log has its flushed end.
     """
-    check_for_damage(directory)
+    check_for_damage(directory, needs_flushed_end=node_id is not None)
     replay = MetadataReplay(directory, node_id=node_id)
     if node_id is not None and (quorum := read_quorum_state(directory)):
         replay.check_voters(quorum.voters)
@@ -93,7 +98,7 @@ def _segment_names(directory: str) -> list[str]:
     return sorted(name for name in os.listdir(directory) if name.endswith(".log") and name[:-4].isdecimal())
 
 
-def check_for_damage(directory: str) -> None:
+def check_for_damage(directory: str, *, needs_flushed_end: bool = False) -> None:
     """Raises CorruptRecordError with file and position if the log is damaged, so that recovery truncates no committed
     record.
 
@@ -101,6 +106,7 @@ def check_for_damage(directory: str) -> None:
     damage. So is a gap between offsets, or an epoch below the previous one, because the CRC does not cover these
     fields.
     """
+    flushed_offset = read_flushed_offset(directory) if needs_flushed_end else 0  # First, because a broker may append.
     names = _segment_names(directory)
     offset, epoch = int(names[0][:-4]) if names else 0, 0
     for name in names:
@@ -123,6 +129,20 @@ def check_for_damage(directory: str) -> None:
                 raise CorruptRecordError(f"{path} is damaged at position {position}: {checked.error}")
         finally:
             records.close()
+    if offset < flushed_offset:
+        _refuse_lost_end(directory, range(offset, flushed_offset))
+
+
+def _refuse_lost_end(directory: str, lost: range) -> None:
+    """Rule known-loss. It does not apply if a snapshot has the records, or if the operator has restored the log."""
+    proof = os.path.join(directory, RECOVERIES_FILE)
+    if any(each.offset >= lost.stop for each in find_snapshots(directory)) or is_restored(directory, changed_ns(proof)):
+        return
+    raise CorruptRecordError(
+        f"{directory} has lost offsets {lost.start} to {lost.stop - 1}, the latest changes to topics, settings, users"
+        " or ACLs. Put its files back, or restore that directory from a backup. To start without these changes"
+        f" instead, delete {proof}"
+    )
 
 
 def has_batch_after(records: FileRecords, position: int) -> bool:

@@ -30,6 +30,7 @@ from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.partition.append import COORDINATOR, LogAppendInfo
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.recoveries import FlushNotes
 from kstore.log.segment.cold_ends import ColdEnds
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.disk_space import SMALL_LOAN_BYTES
@@ -190,7 +191,7 @@ class MetadataLog:
             make_directory(directory)
             fsync_directory(root)
         remove_unfinished(directory)
-        check_for_damage(directory)
+        check_for_damage(directory, needs_flushed_end=True)
         log = PartitionLog.open(
             directory,
             METADATA_PARTITION,
@@ -327,6 +328,7 @@ class MetadataLog:
             except KafkaError:
                 self._take_back(write.info.first_offset, now_ms)
                 raise
+        FlushNotes().note(self._log.directory, write.image.offset + 1, create=True)
         self._log.maybe_increment_high_watermark(write.image.offset + 1)
         self._must_abort = False
         self._unsnapshotted += write.info.size_in_bytes

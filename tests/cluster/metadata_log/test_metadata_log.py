@@ -1,6 +1,7 @@
 """The metadata log keeps durable changes through restarts, crashes, snapshots and changes of Kafka."""
 
 import errno
+import os
 import shutil
 from pathlib import Path
 
@@ -11,6 +12,7 @@ from kstore._native.storage.file_records import FileRecords
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.metadata_log import metadata_log
 from kstore.cluster.metadata_log.bootstrap import QuorumVoter
+from kstore.cluster.metadata_log.metadata_load import read_image
 from kstore.cluster.metadata_log.metadata_log import MetadataLog
 from kstore.cluster.metadata_log.quorum_state import QuorumState, read_quorum_state, write_quorum_state
 from kstore.cluster.metadata_log.snapshot import SnapshotId, find_snapshots
@@ -147,14 +149,33 @@ def test_incomplete_last_batch_is_removed(tmp_path: Path) -> None:
     image = write(metadata, *topic(1))
     path = tmp_path / "__cluster_metadata-0" / LOG
     good = path.stat().st_size
-    write(metadata, *topic(2))
-    metadata.close(now_ms=NOW)
+    metadata.append(topic(2), now_ms=NOW)
+    metadata.close_handles()
     whole = path.read_bytes()
     for size in (good + 1, good + 30, good + 70, len(whole) - 1):
         path.write_bytes(whole[:size])
         again = start(tmp_path)
         assert again.image.topics == image.topics
         again.close(now_ms=NOW)
+
+
+@pytest.mark.parametrize("kept_bytes", [0, 30], ids=["between batches", "inside a batch"])
+def test_lost_flushed_end_stops_each_start_until_it_is_given_up(tmp_path: Path, kept_bytes: int) -> None:
+    metadata = start(tmp_path)
+    image = write(metadata, *topic(1))
+    path = tmp_path / "__cluster_metadata-0" / LOG
+    good = path.stat().st_size
+    write(metadata, *topic(2))
+    metadata.close_handles()
+    os.truncate(path, good + kept_bytes)
+    for _ in range(2):
+        with pytest.raises(CorruptRecordError, match=r"has lost offsets 3 to 4.* delete .*/\.kstore_recoveries$"):
+            start(tmp_path)
+    with pytest.raises(CorruptRecordError, match="has lost offsets"):
+        read_image(str(path.parent), ME.node_id)
+    assert read_image(str(path.parent)).topics == image.topics
+    path.with_name(".kstore_recoveries").unlink()
+    assert start(tmp_path).image.topics == image.topics
 
 
 @pytest.mark.parametrize("where", ["first batch", "before the last"])
