@@ -122,7 +122,7 @@ FILES = {
         ),
         KnownFile(
             LOST_FILE,
-            "the partitions that a standalone broker [has not found](startup-checks.md#a-standalone-broker)",
+            "the partitions whose only replica the broker [has not found](startup-checks.md#a-standalone-broker)",
             "the next startup may create them again, without their records",
         ),
         KnownFile(".kstore_keep", "empty; left by earlier releases, and has no effect", "nothing happens"),
@@ -250,7 +250,7 @@ FILES = {
         ),
         KnownFile(
             RECOVERIES_FILE,
-            "in a log of the library, the end offset at the last flush, and after each crash and truncation",
+            "the end offset at the last flush, and in a log of the library also after each crash and truncation",
             "a [queue](../library/failures.md#queues-and-cursors-after-a-power-cut) or cursor may need a reset"
             " after a power cut",
         ),

@@ -1,4 +1,4 @@
-"""`.kstore_lost` lists partitions whose directories a standalone broker has not found (rule known-loss).
+"""`.kstore_lost` lists the partitions whose only replica a broker has not found (rule known-loss).
 
 It has the format of an offset checkpoint, with `short_id` in place of an offset. `kstore log repair --give-up` creates
 the listed directories, and the next start removes them from the list.

@@ -41,6 +41,7 @@ from kstore.server.backends.zookeeper.controller_request_handler import Controll
 from kstore.server.backends.zookeeper.first_metadata import FirstMetadata
 from kstore.server.backends.zookeeper.full_disk_handover import FullDiskHandover
 from kstore.server.backends.zookeeper.leftover_logs import set_aside_at_startup
+from kstore.server.backends.zookeeper.only_replicas import keep_lost_replicas_offline
 from kstore.server.backends.zookeeper.peer_check import check_peers
 from kstore.server.backends.zookeeper.stamp_keeper import StampKeeper
 from kstore.server.config.control_plane import control_plane_endpoint, inter_broker_endpoint
@@ -181,6 +182,7 @@ class ClusterMember:
         assignments = await self.cluster_znodes.assignments(names)
         lost = await self._lost_logs(logs, assignments)
         log_lost_replicas(logs, {key: assignments[key.topic].partitions.get(key.partition, ()) for key in lost})
+        keep_lost_replicas_offline(logs, lost, assignments, self.image)
         claim = self.incarnation.judge(has_loss=bool(lost))
         self._incarnation_id = claim.incarnation
         await self._register()
