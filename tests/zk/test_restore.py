@@ -1,7 +1,10 @@
 """The procedure of docs/cluster/restore.md for ZooKeeper's data."""
 
+import os
 import shutil
+import time
 from contextlib import ExitStack
+from unittest.mock import patch
 
 import pytest
 from confluent_kafka import Producer
@@ -90,3 +93,24 @@ def test_restored_zookeeper_loses_no_record_and_repeats_no_producer_id(zookeeper
         wait_for_isr(members, "orders", {1, 2})
         commit(members, b"third")
         assert list(consumed(members, "orders", 3).values()) == [b"first", b"second", b"third"]
+
+
+def test_clock_that_is_behind_is_refused(zookeeper_of_its_own, tmp_path, capsys):
+    with kstore_member(tmp_path, 1, zookeeper_of_its_own, OVERRIDES) as member:
+        create_topic([member], "orders", [[1]])
+        member.stop()
+    (data := tmp_path / "local").mkdir()
+    config = tmp_path / "server.properties"
+    config.write_text(f"broker.id=1\nlog.dirs={data}\nzookeeper.connect={zookeeper_of_its_own.connect}\n")
+    after_restore = ["cluster", "after-restore", "--server-config", str(config)]
+
+    os.utime(data, (0, 0))
+    with patch("kstore.cli.commands.cluster.after_restore.time") as clock:
+        clock.time.return_value = time.time() - 3600
+        assert main(after_restore) == 2
+    assert "before the last change of ZooKeeper's data" in capsys.readouterr().err
+
+    os.utime(data, (0, time.time() + 3600))
+    assert main(after_restore) == 2
+    assert f"before the last change of {data}" in capsys.readouterr().err
+    assert main([*after_restore, "--trust-clock"]) == 0

@@ -31,6 +31,17 @@ def restored_state(partition: PartitionImage, *, now_ms: int) -> PartitionImage:
     )
 
 
+async def last_change_ms(session: ZkSession) -> int:
+    """The time of the latest election or block of producer ids that ZooKeeper knows, or 0. Raises KstoreError."""
+    if not await session.exists(znodes.TOPICS):
+        return 0
+    cluster_znodes = ClusterZnodes(session)
+    assignments = await cluster_znodes.assignments(await cluster_znodes.topic_names())
+    states = [znodes.state(name, index) for name, each in assignments.items() for index in each.partitions]
+    found = await session.get_all([znodes.CONTROLLER_EPOCH, znodes.PRODUCER_IDS, *states])
+    return max((znode.modified_ms for znode in found if znode is not None), default=0)
+
+
 async def mark_restored(session: ZkSession, *, now_ms: int) -> int:
     """Rewrites the state of every partition, and returns their number. It may be repeated. Raises KstoreError."""
     cluster_znodes = ClusterZnodes(session)

@@ -73,6 +73,7 @@ class Znode(NamedTuple):
     created: int  # czxid
     owner: int  # session id of an ephemeral znode, else 0
     modified: int = 0  # mzxid
+    modified_ms: int = 0  # by the clock of ZooKeeper's leader
 
 
 class Listing(NamedTuple):
@@ -420,7 +421,7 @@ class ZkSession:
             return None
         except ACCESS_ERRORS as error:
             raise CorruptMetadataError(_describe_refusal(error, path, "read")) from None
-        return Znode(data, stat.version, stat.czxid, stat.ephemeralOwner, stat.mzxid)
+        return Znode(data, stat.version, stat.czxid, stat.ephemeralOwner, stat.mzxid, stat.mtime)
 
     async def exists(self, path: str, *, watcher: Callable[[], None] | None = None) -> bool:
         """True if the znode exists. `watcher` is called once, when the znode is created, changed or deleted."""
