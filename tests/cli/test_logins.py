@@ -159,7 +159,9 @@ def test_key_that_the_protocol_does_not_use_is_named(kstore, site):
 
 def test_records_move_with_a_key_that_only_librdkafka_has(kstore, site):
     keys = keys_of(site, "OPTIONAL", f"{TRUST} ssl.curves.list=X25519")
-    assert kstore("produce", "t", "-f", "/dev/null", *as_options(keys)) == (0, "", "wrote 0 records to t\n")
+    produced = kstore("produce", "t", "-f", "/dev/null", *as_options(keys))
+    assert produced.status == 0
+    assert "size limit and retention are not checked" in produced.err
     assert kstore("consume", "t", "-e", *as_options(keys)) == (0, "v\n", "")
 
 
