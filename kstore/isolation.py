@@ -11,7 +11,7 @@ failures = RateLimitedLogger(logging.getLogger(__name__))
 
 @contextmanager
 def isolated(what: str, *arguments: object) -> Iterator[None]:
-    """Logs an unexpected exception of the block, and goes on after it. `what` is a format for `arguments`."""
+    """Logs an unexpected exception of the block, and continues after it. `what` is a format for `arguments`."""
     try:
         yield
     except Exception as error:

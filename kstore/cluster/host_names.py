@@ -1,6 +1,6 @@
 """The addresses of host names, for all connections to brokers, controllers and ZooKeeper (rule each-address).
 
-Each look-up has a thread, so it waits neither for a disk nor for another name. It goes on when its caller gives up,
+Each look-up has a thread, so it waits neither for a disk nor for another name. It continues when its caller gives up,
 and the next caller gets its answer. The last answer stands in while the name server is slow, and after any error.
 No error proves that a name is gone: with `hosts: files dns myhostname`, a dead name server gives "unknown name". An
 outdated address loses no data, because each connection checks its peer.

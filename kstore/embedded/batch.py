@@ -451,7 +451,7 @@ class Batch(BatchCore):
 
 
 def _call(callback: Callable[[], object]) -> None:
-    """Calls `callback`. If it fails, the writer thread must go on."""
+    """Calls `callback`. If it fails, the writer thread must continue."""
     try:
         callback()
     except Exception:

@@ -145,7 +145,7 @@ class BrokerHost(Guard):
         await app.stop()
 
     def _stopped(self, reason: object) -> None:
-        """Refuses new calls, also if the broker has stopped by itself."""
+        """Refuses new calls, even if the broker has stopped by itself."""
 
         def refuse() -> None:
             if self.refusal is None:
@@ -291,7 +291,7 @@ class BrokerHost(Guard):
                 with steps:
                     await topics.change(steps.raise_epoch, on_written=steps.truncate)
 
-        # After a Ctrl-C it would go on, and remove the records that the program appends meanwhile.
+        # After a Ctrl-C it would continue, and remove the records that the program appends meanwhile.
         uninterrupted(lambda: self.run(truncate()))
 
     def wait(

@@ -103,7 +103,7 @@ class Host(Protocol):
         """As `call_locked`, for a function that changes a log."""
 
     def run_to_end(self, function: Callable[[], object]) -> None:
-        """Calls a function that closes something (`Monitor.run_to_end`). Also if the host is closed."""
+        """Calls a function that closes something (`Monitor.run_to_end`). Even if the host is closed."""
 
     def flush(self, partition: Partition) -> None: ...
     def truncate(self, truncation: Truncation) -> None: ...
@@ -128,7 +128,7 @@ class Host(Protocol):
         the host is closed. Returns a function that cancels it."""
 
     def wake_waiters(self, partition: Partition) -> None:
-        """Wakes all waiting threads of the partition, so that they check `is_cancelled`. Also if the host is closed."""
+        """Wakes all waiting threads of the partition, so that they check `is_cancelled`. Even if the host is closed."""
 
 
 def wait_for_record(

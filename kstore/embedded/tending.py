@@ -52,7 +52,7 @@ class Tending(Guard):
         self._has_retained = False
         # Held during the work. It is taken before the lock of the host.
         self._tender = Monitor()
-        # The compaction that is under way. The next `tend` goes on with it if this one is interrupted.
+        # The compaction that is under way. The next `tend` continues with it if this one is interrupted.
         self._cleaning: CleaningWork | None = None
 
     def forked(self) -> None:

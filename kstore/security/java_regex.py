@@ -1,5 +1,5 @@
 """Compiles a regular expression of java.util.regex.Pattern. A construct with another meaning in Python is translated
-or refused, because a rule that matches other names would give a client the rights of another."""
+or refused, because a rule that matches other names would give a client the permissions of another."""
 
 import re
 import warnings

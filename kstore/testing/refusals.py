@@ -13,7 +13,7 @@ from kstore.errors.kafka_words import own_words
 from kstore.protocol.api_keys import Api, api_name
 
 MAX_KEPT, MAX_SHOWN = 1000, 5
-# Every client meets these, and goes on.
+# Every client meets these, and continues.
 ROUTINE = error_codes(
     "NONE",
     "CONCURRENT_TRANSACTIONS",

@@ -36,7 +36,7 @@ def wait_for(what: str, find: Callable[[], Value | None], timeout_s: float = BRO
 
 
 def in_thread(call: Callable[Arguments, Value]) -> Callable[Arguments, Coroutine[None, None, Value]]:
-    """The async form of a waiting call. The test's event loop goes on meanwhile, with the tested code."""
+    """The async form of a waiting call. The test's event loop continues meanwhile, with the tested code."""
 
     @functools.wraps(call)
     async def wait(*arguments: Arguments.args, **options: Arguments.kwargs) -> Value:

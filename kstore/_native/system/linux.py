@@ -49,7 +49,7 @@ def sync_file_system(path: str) -> None:
 
 
 def copy_acl(source: str, descriptor: int) -> None:
-    """Raises OSError, also if the source has no access control list."""
+    """Raises OSError, even if the source has no access control list."""
     attribute = "system.posix_acl_access"
     os.setxattr(descriptor, attribute, os.getxattr(source, attribute))
 

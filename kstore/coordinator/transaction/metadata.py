@@ -179,7 +179,7 @@ class TransactionMetadata(NamedTuple):
     def with_continuing_producer(self) -> "TransactionMetadata":
         """The state after an abort by the coordinator in transaction version 2.
 
-        The producer may go on with the new epoch.
+        The producer may continue with the new epoch.
         """
         return self._replace(previous_producer_epoch=self.producer_epoch - 1, version=EPOCH_PER_TRANSACTION)
 

@@ -358,7 +358,7 @@ class TransactionShard:
             transaction = self._transactions.get(transactional_id)
             _check_not_busy(transaction)
             if transaction is not None and transaction.has_failed_fence:
-                # The producer may go on when the abort is written, so it is not fenced.
+                # The producer may continue when the abort is written, so it is not fenced.
                 raise ConcurrentTransactionsError("the transaction is being aborted")
             if transaction is not None and transaction.metadata.was_ended_by(producer):
                 call.respond(ticket, _result_of_repeated_end(transaction, commit=commit))
@@ -647,7 +647,7 @@ class Call(Decision):
             metadata = metadata.with_fenced_producer()
         following = metadata.ended(commit=False, now_ms=self.now_ms)
         if self._shard.version() >= EPOCH_PER_TRANSACTION:
-            # The producer may go on after an abort, because the new epoch keeps out its late batches.
+            # The producer may continue after an abort, because the new epoch keeps out its late batches.
             following = following.with_continuing_producer()
         self.change(transaction, following, ticket, result, is_fence=True)
         if not transaction.has_failed_fence:

@@ -75,7 +75,7 @@ class AsyncCursor:
         return True
 
     async def _write(self, write: Callable[[], None]) -> None:
-        """Writes the file in the order of the calls, also if a caller is cancelled."""
+        """Writes the file in the order of the calls, even if a caller is cancelled."""
 
         async def after(previous: "asyncio.Future[None] | None") -> None:
             if previous is not None and not previous.done():

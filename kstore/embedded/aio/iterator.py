@@ -40,7 +40,7 @@ class LogIterator(AsyncIterator[Item]):
         self._timeout_s = timeout_s
         self._items: Iterator[Item] | None = None
         self._is_running = False
-        # A thread goes on reading after a cancellation. The next call takes its result.
+        # A thread continues reading after a cancellation. The next call takes its result.
         self._loading: asyncio.Future[Piece | None] | None = None
 
     async def __anext__(self) -> Item:

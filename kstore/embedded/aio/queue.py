@@ -91,7 +91,7 @@ class AsyncQueue:
         self._taker, self._threads = Threads(Pool("take", 1)), Threads(Pool("queue", CALLING_THREADS))
         # The idle tasks of each loop wait in a line. Only the first one watches the log and polls the queue.
         self._lines: WeakValueDictionary[asyncio.AbstractEventLoop, asyncio.Lock] = WeakValueDictionary()
-        # The jobs that the program holds, by offset. `stop` keeps them for `close`, also if their tasks end first.
+        # The jobs that the program holds, by offset. `stop` keeps them for `close`, even if their tasks end first.
         self._jobs: WeakValueDictionary[int, Job] = WeakValueDictionary()
         self._jobs_at_stop: list[Job] = []
 

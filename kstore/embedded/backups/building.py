@@ -148,7 +148,7 @@ def _write_files(directory: str, files: Mapping[str, bytes]) -> None:
 
 
 def _complete(path: str, sources: Sequence[str], of_segment: os.stat_result) -> None:
-    """Gives a directory and its new files the rights that they have in `sources`, and makes them durable."""
+    """Gives a directory and its new files the permissions that they have in `sources`, and makes them durable."""
     directory = DiskDirectory(path)
     for name in directory.names():
         status = os.stat(f"{path}/{name}")

@@ -1,4 +1,4 @@
-"""Fixes the content of a backup, while the source goes on. The order lets readers repeat records, and skip none:
+"""Fixes the content of a backup, while the source continues. The order lets readers repeat records, and skip none:
 
 1. the starts of the logs
 2. cursors and queues, and then the logs of groups, whose places are therefore at or above those starts

@@ -183,7 +183,7 @@ def offsets_of(change: Change) -> range:
 
 
 def is_delayed(queue: StoredQueue, log: Source, offset: int) -> bool:
-    """True also if its time has just come, because the caller cannot prevent that."""
+    """True even if its time has just come, because the caller cannot prevent that."""
     if offset >= queue.deliveries.end_offset:
         return (record := readable_at(log, offset)) is not None and not_before_ms(record) > 0
     status = queue.deliveries.status_of(offset)

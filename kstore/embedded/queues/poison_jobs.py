@@ -2,7 +2,7 @@
 
 The jobs of a worker that has ended return with the mark CRASHED, which earlier releases ignore. Such a job is a
 *poison job* before its last delivery. It then runs alone: its process finishes its other jobs first, and gets no new
-one meanwhile. Other processes go on.
+one meanwhile. Other processes continue.
 """
 
 import os

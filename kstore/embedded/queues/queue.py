@@ -364,7 +364,7 @@ def _offset_of(job: FailedJob | DelayedJob | int) -> int:
     return job.offset if isinstance(job, FailedJob | DelayedJob) else offset_of("a job", job)
 
 
-# The open queues that a forked child goes on with, as a new worker.
+# The open queues that a forked child continues with, as a new worker.
 _inherited: WeakSet[Queue] = WeakSet()
 
 

@@ -45,7 +45,7 @@ logger = logging.getLogger(__name__)
 
 
 class RecoveryPendingError(QueueError):
-    """The queue goes on by itself once a writer has recovered the log, and the file is loaded again."""
+    """The queue continues by itself once a writer has recovered the log, and the file is loaded again."""
 
 
 class QueueFile(Guard, StoredQueue):
@@ -156,7 +156,7 @@ class QueueFile(Guard, StoredQueue):
         except OSError as error:
             if error.errno not in NO_SPACE:
                 raise
-            self.limit = self.position + 100 * ENTRY_SIZE  # `store` goes on until the file cannot grow.
+            self.limit = self.position + 100 * ENTRY_SIZE  # `store` continues until the file cannot grow.
 
     def compact_in_place(self) -> None:
         self._overwrite(self._snapshot(self.changes_below(LONG_MAX), self.place))
@@ -197,7 +197,7 @@ class QueueFile(Guard, StoredQueue):
             raise
 
     def _replace(self, content: bytes) -> None:
-        """Keeps the rights of the file, because its workers may be different users."""
+        """Keeps the permissions of the file, because its workers may be different users."""
         try:
             write_and_close(open_temporary(self.path, os.lstat(self.path)), content, sync=True)
             install_temporary(self.path)

@@ -93,7 +93,7 @@ class StoredQueue(ChangeFile):
         return [Place(offset + 1, offset, checksum) for offset, checksum in self.records_read(self._header_size)]
 
     def check_log(self) -> None:
-        """Raises OffsetOutOfRangeError if the log does not go on at `place`."""
+        """Raises OffsetOutOfRangeError if the log does not continue at `place`."""
         place, start_offset = self.place, self._log._bounds()[0]
         # If compaction has removed the last record, an earlier one may still show a truncation.
         if place.record_offset >= start_offset and readable_at(self._log, place.record_offset) is None:

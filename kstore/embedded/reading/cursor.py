@@ -188,7 +188,7 @@ class Cursor:
         return place
 
     def _locate(self, isolation: Isolation, *, follows: bool) -> tuple[Place, Progress]:
-        """Raises CursorError if the log does not go on at the committed place."""
+        """Raises CursorError if the log does not continue at the committed place."""
         try:
             place = self._resume()
             progress = progress_from(self._log, place, isolation, follows=follows)

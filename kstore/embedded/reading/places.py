@@ -39,7 +39,7 @@ def progress_from(log: Source, place: Place, isolation: Isolation, *, follows: b
 
 
 def check_place(log: Source, place: Place) -> int:
-    """Returns the end offset of the log. Raises OffsetOutOfRangeError if the log does not go on at `place`."""
+    """Returns the end offset of the log. Raises OffsetOutOfRangeError if the log does not continue at `place`."""
     start_offset, end_offset = log._bounds()
     if place.offset < start_offset:
         raise OffsetOutOfRangeError(f"the records from offset {place.offset} to {start_offset - 1} were deleted")

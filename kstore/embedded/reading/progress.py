@@ -121,7 +121,7 @@ class Progress:
         return None
 
     def release(self) -> None:
-        """Lets compaction go on, because no more pieces are needed."""
+        """Lets compaction continue, because no more pieces are needed."""
         self._hold = None
 
     def pieces(self) -> Iterator[Piece]:

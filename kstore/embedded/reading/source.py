@@ -41,7 +41,7 @@ class ReadHold:
 class Source(ABC):
     """An underscore marks the methods that only the library uses."""
 
-    # True if a forked child goes on with the queues of the log.
+    # True if a forked child continues with the queues of the log.
     _survives_forks = False
     # True if another program may write and compact the log.
     _may_be_kafkas = False

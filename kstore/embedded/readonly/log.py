@@ -299,7 +299,7 @@ class LogInFiles(QueueSource, Closable):
             limits = byte_of(name, END, min(end_offset, until)), byte_of(name, CLEAN, clean_offset)
             locks = ByteLocks(self._root, limits)
         except OSError:
-            locks = None  # The read goes on as beside Kafka, and warns if compaction passes it.
+            locks = None  # The read continues as beside Kafka, and warns if compaction passes it.
         return max(end_offset, clean_offset), locks
 
     def _lock_jobs_from(self, offset: int) -> object:

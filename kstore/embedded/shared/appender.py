@@ -247,7 +247,7 @@ class Appender(Guard, AppenderCore):
             start_writeback([segment._records])
 
     def sync(self, end_offset: int) -> None:
-        """Threads and processes that wait meanwhile share the next fsync. Appends go on."""
+        """Threads and processes that wait meanwhile share the next fsync. Appends continue."""
         if self._synced_offset < end_offset:
             self._syncing.run_step(self._sync, end_offset)
         self._drop_mark(self._synced_offset)

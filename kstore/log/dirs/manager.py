@@ -512,7 +512,7 @@ class LogManager(LogTable):
             try:
                 self._close_dir(log_dir, is_clean=log_dir not in not_closed)
             except OSError as error:
-                # Without space nothing is lost, and the incarnation goes on.
+                # Without space nothing is lost, and the incarnation continues.
                 report = log_dir.io_error if error.errno in NO_SPACE else log_dir.fail
                 not_closed.setdefault(log_dir, str(report("closing the log directory", error)))
         for log in [*self.logs.values(), *futures]:

@@ -154,7 +154,7 @@ class Recovery:
             if not removed and not self._has_lost_records(end_offset, following):
                 continue
             if following and following[0].base_offset <= self._log_start_offset:
-                # Remove the segments up to the gap and go on, because the missing records are below the log start.
+                # Remove the segments up to the gap and continue, because the missing records are below the log start.
                 self._remove(self.segments.between(0, following[0].base_offset), keep_files=False)
                 continue
             self.remove(following, keep_files=self._is_only_copy or end_offset < self._flushed_offset)

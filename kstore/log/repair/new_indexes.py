@@ -1,4 +1,4 @@
-"""New indexes for a sealed segment, from the batches that a scan has just found sound.
+"""New indexes for a sealed segment, from the batches that a scan has just found intact.
 
 They are written as `.cleaned`, which a start deletes, and renamed when they are durable.
 """

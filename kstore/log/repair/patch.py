@@ -3,7 +3,7 @@
 Replicas compact at different times. So the batches of another copy fit only if they have a record for each offset, or
 if the damaged bytes still identify each of them. Otherwise a value could return without its tombstone.
 
-The bytes are written in place. That changes no sound byte and needs no copy of the segment, and after a crash the
+The bytes are written in place. That changes no intact byte and needs no copy of the segment, and after a crash the
 damaged range is only smaller.
 """
 

@@ -7,7 +7,7 @@ from kstore.errors import CorruptRecordError, KafkaError, KafkaStorageError
 
 
 class DamagedRange(NamedTuple):
-    """The bytes from `position` to `end`. The offsets are those between the sound batches around them.
+    """The bytes from `position` to `end`. The offsets are those between the intact batches around them.
 
     `is_final` is true if no other replica has these records.
     """

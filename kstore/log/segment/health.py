@@ -8,7 +8,7 @@
     DAMAGED, LOST    sound bytes, and a new scan          SOUND, BAD_INDEXES
     BAD_INDEXES      new indexes                          SOUND
 
-Sound bytes come from another replica, or from the own disk if it can read them again.
+Intact bytes come from another replica, or from the own disk if it can read them again.
 """
 
 from collections.abc import Iterable
@@ -71,7 +71,7 @@ class State(Enum):
     SOUND = auto()
     # The in-sync replicas have yet to judge a finding. Reads wait there.
     IN_DOUBT = auto()
-    # They have no objection, so reads go on. Another replica is asked when it is back.
+    # They have no objection, so reads continue. Another replica is asked when it is back.
     PRESUMED_SOUND = auto()
     BAD_INDEXES = auto()
     DAMAGED = auto()

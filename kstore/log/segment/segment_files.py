@@ -264,7 +264,7 @@ class SegmentFiles(SegmentCore):
         if self.max_timestamp != NOT_LOADED:
             return self.max_timestamp
         latest = self._times(wait).last_entry
-        # Scan the batches also if the time index is empty. In a sealed or closed segment this means that no batch has a
+        # Scan the batches even if the time index is empty. In a sealed or closed segment this means that no batch has a
         # timestamp, or that the index was lost.
         if scan or (latest[0] < 0 and self.size):
             _, position = self._offsets(wait).lookup(latest[1], wait)

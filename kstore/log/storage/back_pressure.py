@@ -55,7 +55,7 @@ class BackPressure:
         heappush(self._held, HeldWriter(self._paid + debt, next(self._arrivals), debt, resume))
 
     def release(self, *, written: int, room: int) -> list[Resume]:
-        """The writers that may go on, after the disk has `written` more bytes, and has `room` for new ones.
+        """The writers that may continue, after the disk has `written` more bytes, and has `room` for new ones.
 
         The room alone would be given away again and again, because a follower needs a while to use it. Without room
         they still get a part of the progress, because new writers could keep the disk congested for ever.

@@ -41,7 +41,7 @@ def validate_signed(token: bytes, rules: SignedRules, keys: Sequence[SigningKey]
         raise TokenError(f"the issuer is {claims.get('iss')!r:.200}, expected {rules.issuer!r}")
     if rules.audiences is not None:
         _check_audience(claims, rules.audiences)
-    _scopes(claims, rules.scope_claim)  # Only their form counts, because ACLs give the rights.
+    _scopes(claims, rules.scope_claim)  # Only their form counts, because ACLs give the permissions.
     return _identity(claims, rules.subject_claim, now_ms)
 
 

@@ -59,7 +59,7 @@ class Authorizer:
     def allows(self, request: Request, action: Action, name: str = CLUSTER_NAME) -> bool:
         """True if the client may perform the action.
 
-        Logs nothing. For filtering lists, and for rights that have an alternative.
+        Logs nothing. For filtering lists, and for permissions that have an alternative.
         """
         if self._registry is None:
             return True

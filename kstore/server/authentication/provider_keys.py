@@ -120,7 +120,7 @@ class ProviderKeys:
         """Downloads once. Returns the reason of a failure."""
         try:
             keys, left_out = await asyncio.get_running_loop().run_in_executor(self._thread, self._download)
-        except Exception as error:  # of any kind, because the refreshes must go on
+        except Exception as error:  # of any kind, because the refreshes must continue
             reason = without_query(str(error) or repr(error))
             message = "listener %s: cannot load the OAuth keys, url=%s known_keys=%d: %s"
             self._rarely.log("", logging.WARNING, message, self._listener, self._shown_url, len(self.current), reason)

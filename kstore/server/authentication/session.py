@@ -2,7 +2,7 @@
 
 Always true:
 - After the end, and during a re-authentication, no request reaches the dispatcher.
-- Earlier requests get their responses first, also if the connection is closed then.
+- Earlier requests get their responses first, even if the connection is closed then.
 - The principal and the mechanism never change.
 - A renewal takes no step after TIMEOUT_MS, because it has the passwords of its beginning.
 - There is no timer: an idle client may renew its session long after the end.

@@ -67,7 +67,7 @@ async def sound_reads(
 
 
 def _read(records: bytes | FileSlice, offset: int, end_offset: int) -> tuple[memoryview, int]:
-    """The sound batches, and the offset after them. It runs in a thread, nearly without the GIL."""
+    """The intact batches, and the offset after them. It runs in a thread, nearly without the GIL."""
     data = records if isinstance(records, bytes) else records.read()
     size, next_offset = sound_part(data, offset, end_offset)
     return memoryview(data)[:size], next_offset

@@ -105,7 +105,7 @@ def denied(
 
 
 def needed_actions(image: ClusterImage, mention: Mention, *, is_on_broker: bool) -> list[Action]:
-    """The rights that a client needs to delete a topic.
+    """The permissions that a client needs to delete a topic.
 
     Kafka differs with ZooKeeper (KafkaApis.handleDeleteTopicsRequest) and without (ControllerApis.deleteTopics).
     """

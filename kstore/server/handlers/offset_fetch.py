@@ -52,7 +52,7 @@ def fetch(
     member_id: str | None = None,
     member_epoch: int = NO_EPOCH,
 ) -> list[FetchedTopic]:
-    """The committed offsets of a group, after checking the client's rights. Raises KafkaError."""
+    """The committed offsets of a group, after checking the client's permissions. Raises KafkaError."""
     authorizer = context.authorizer
     authorizer.require(request, DESCRIBE_GROUP, group_id)
     denials = authorizer.denials(request, DESCRIBE_TOPIC, map(itemgetter(0), topics)) if topics else {}

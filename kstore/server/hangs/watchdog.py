@@ -51,7 +51,7 @@ class Watchdog:
         self._questions = 0
         # The number of replicas that wait for their handover, and the time for which it has not fallen.
         self._waiting_replicas = self._handover_ms = 0
-        # These wait for the network, while the ticks go on.
+        # These wait for the network, while the ticks continue.
         self._asking: asyncio.Task[None] | None = None
         self._leaving: asyncio.Task[None] | None = None
         self._thread = WatchdogThread()

@@ -162,6 +162,6 @@ class Healer:
 
 
 def _drop_pages(path: str) -> None:
-    """The disk is sound, so the damage that a reader has met may be in the page cache."""
+    """The disk is intact, so the damage that a reader has met may be in the page cache."""
     with suppress(OSError), open(path, "rb", buffering=0) as file:
         calls.drop_pages(file.fileno(), 0, 0)

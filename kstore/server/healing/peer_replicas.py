@@ -1,4 +1,4 @@
-"""The other replicas of a partition and its archive, as sources of sound batches."""
+"""The other replicas of a partition and its archive, as sources of intact batches."""
 
 from kstore._native.batches.batch import RecordBatch
 from kstore.cluster.image import PartitionImage
@@ -52,7 +52,7 @@ class PeerReplicas:
     async def read(self, peer: int, offset: int, end_offset: int) -> list[RecordBatch]:
         """Committed batches from `offset` on, or none if compaction has left none up to `end_offset`.
 
-        Raises CorruptRecordError if the peer has no sound batch there, and NotNowError.
+        Raises CorruptRecordError if the peer has no intact batch there, and NotNowError.
         """
         if peer == ARCHIVE:
             partition = self._context.replicas.partitions.get(self._log.topic_partition)

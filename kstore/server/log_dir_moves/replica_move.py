@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 # Bytes per read and per append. A turn may be longer than planned by the time for one.
 PIECE = 1 << 20
 SLICE = 1 << 16
-# Duration of a turn. If the replica has grown meanwhile, the turn goes on until twice that many bytes are copied, or
+# Duration of a turn. If the replica has grown meanwhile, the turn continues until twice that many bytes are copied, or
 # MOST_IN_TURN.
 TURN_S = 0.002
 MOST_IN_TURN = 1 << 23

@@ -137,7 +137,7 @@ def configure_logs(
     replicas: ReplicaManager,
     effects: Effects,
 ) -> None:
-    """Applies the configuration of a topic to its logs, also if a log has no role yet."""
+    """Applies the configuration of a topic to its logs, even if a log has no role yet."""
     wanted, refusal = log_config(config, image.topic_config(topic)), tiered_refusals.refusal(config, image, topic)
     warn_if_not_durable(topic, wanted, config)
     for key in keys:

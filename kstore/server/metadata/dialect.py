@@ -10,7 +10,7 @@ class Dialect(NamedTuple):
     denies_configs_of_denied_topics: bool
     # DeleteAcls reports an ACL only for the first filter that matches it.
     reports_deleted_acl_once: bool
-    # DeleteTopics checks rights as KafkaApis.handleDeleteTopicsRequest does, not as ControllerApis.deleteTopics.
+    # DeleteTopics checks permissions as KafkaApis.handleDeleteTopicsRequest does, not as ControllerApis.deleteTopics.
     checks_deletion_on_the_broker: bool
     # Groups and client metrics are resources with a configuration.
     has_group_configs: bool

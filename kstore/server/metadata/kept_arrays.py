@@ -1,7 +1,7 @@
 """Encoded parts of the responses that monitors ask for again and again: ACLs, users, quotas, settings and members.
 
 An array is kept with its *source*, and used only while that is equal. The source has the values that the array was made
-from, or a version that rises with each change of them. The handler checks the client's rights each time.
+from, or a version that rises with each change of them. The handler checks the client's permissions each time.
 """
 
 from collections.abc import Callable, Hashable

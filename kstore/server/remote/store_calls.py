@@ -58,7 +58,7 @@ class StoreCalls:
             del future
 
     def _call(self, call: Callable[[ObjectStore], Result], threads: LazyThreads) -> Result:
-        """Runs in a thread, which goes on even if its caller is cancelled."""
+        """Runs in a thread, which continues even if its caller is cancelled."""
         ticket = object()
         if threads is not self.deleter:
             self._watched[ticket] = threads, self._loop.time()

@@ -60,9 +60,9 @@ Acquired = tuple[list[Change] | None, bytes]
 
 
 class Phase(Enum):
-    LOADING = auto()  # Fetches wait for it, and it goes on without members, because it may store `latest`.
-    LOADING_LONG = auto()  # Fetches go on with their other partitions.
-    AWAITING_SETTINGS = auto()  # Fetches go on. It outlasts its members, to keep the offset of their first fetch.
+    LOADING = auto()  # Fetches wait for it, and it continues without members, because it may store `latest`.
+    LOADING_LONG = auto()  # Fetches continue with their other partitions.
+    AWAITING_SETTINGS = auto()  # Fetches continue. It outlasts its members, to keep the offset of their first fetch.
     SERVING = auto()
     STALLED = auto()  # A write has failed. No records are acquired, so that changes do not pile up.
     ENDED = auto()
@@ -125,7 +125,7 @@ class SharePartition:
 
     @property
     def is_busy(self) -> bool:
-        """True while it has work that goes on without members."""
+        """True while it has work that continues without members."""
         may_store_start = self.phase in (LOADING, AWAITING_SETTINGS)
         return self.is_current and (may_store_start or not self._writes.is_idle or self._has_letters_task)
 

@@ -131,7 +131,7 @@ class StateClient:
         return self.coordinator.is_stopping
 
     async def take_turn(self) -> None:
-        """Lets one caller go on in each turn of the loop, because a session may load thousands of partitions."""
+        """Lets one caller continue in each turn of the loop, because a session may load thousands of partitions."""
         async with self._turn:
             await sleep(0)
 

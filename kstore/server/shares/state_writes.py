@@ -48,7 +48,7 @@ class StateWrites:
         return confirmed
 
     def take_waiters(self) -> list[Waiter]:
-        """All of them. A write that is under way goes on."""
+        """All of them. A write that is under way continues."""
         waiting = self._waiting + self._waiting_for_next
         self._waiting, self._waiting_for_next = [], []
         return waiting

@@ -29,7 +29,7 @@ class HeldWriters:
         return bool(self._watched)
 
     def hold(self, log_dir: LogDir, writer: object, resume: Resume) -> bool:
-        """False if the writer may go on now. Otherwise `resume` is called later."""
+        """False if the writer may continue now. Otherwise `resume` is called later."""
         writeback = log_dir.writeback  # None after the deletion of a partition
         if writeback is None or not writeback.writers.must_wait(writer):
             return False
@@ -47,7 +47,7 @@ class HeldWriters:
             await resumed
 
     def close(self) -> None:
-        """Ends the writeback. All writers go on soon."""
+        """Ends the writeback. All writers continue soon."""
         for writeback in self.writebacks.values():
             writeback.close()
 

@@ -1,8 +1,8 @@
 """Keeps the group epoch and the target assignment up to date with the members' subscriptions and the topics.
 
 - A heartbeat matches the pattern of its own member, with the rights of that member: against new topics at once, and
-  against all topics after group.consumer.regex.refresh.interval.ms, because the rights may have changed. It stops
-  after a short time, and the next heartbeat goes on.
+  against all topics after group.consumer.regex.refresh.interval.ms, because the permissions may have changed. It stops
+  after a short time, and the next heartbeat continues.
 - The metadata hash shows whether the subscribed topics have changed. It differs from Kafka's, which costs one group
   epoch when the coordinator changes between the two.
 - A target assignment is computed at most once in group.consumer.assignment.interval.ms, so that many joins share one.

@@ -2,7 +2,7 @@
 
 The keys of the dirty part go into a map, and those of the clean part are looked up in it. If the dirty keys do not fit,
 the keys of both parts go through a scratch file. Without room for that, the plan ends at the first key that does not
-fit, and the next cleaning goes on there.
+fit, and the next cleaning continues there.
 """
 
 import logging

@@ -44,7 +44,7 @@ class KraftTopics(MemberTopics):
         return TopicSize(*(config.value(key) if config.is_set(key) else -1 for key in keys))
 
     async def _send(self, request: CreateTopicsRequest, client: Connection | None) -> CreateTopicsResponse:
-        """A topic for a client is created with its rights, so that brokers need no right to create topics."""
+        """A topic for a client is created with its permissions, so that brokers need no right to create topics."""
         if client is None:
             return await super()._send(request, client)
         header = encode_request_header(request.api_key, CREATE_TOPICS_VERSION, 0, client.client_id)

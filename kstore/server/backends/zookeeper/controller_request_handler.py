@@ -166,7 +166,7 @@ class ControllerRequestHandler:
 
     def _stop_removed_replicas(self, request: UpdateMetadataRequest) -> None:
         """Stops replicas that this broker no longer has. If its session had expired when a replica was removed, it got
-        no StopReplica, and would go on as the leader for clients with old metadata."""
+        no StopReplica, and would continue as the leader for clients with old metadata."""
         context = self._context
         replicas = context.replicas
         for topic in request.topic_states:

@@ -76,7 +76,7 @@ class FirstMetadata:
                 copy.on_gone()
 
         def resume() -> None:
-            # The connection goes on in a later callback, so the order of its requests is kept.
+            # The connection continues in a later callback, so the order of its requests is kept.
             connection.unmute()
             try:
                 response = dispatch(copy)

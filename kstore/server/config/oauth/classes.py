@@ -6,7 +6,7 @@ SIGNED_HANDLER = f"{PACKAGE}.OAuthBearerValidatorCallbackHandler"
 UNSIGNED_HANDLER = f"{PACKAGE}.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler"
 SERVER_HANDLERS = (SIGNED_HANDLER, f"{PACKAGE}.secured.OAuthBearerValidatorCallbackHandler", UNSIGNED_HANDLER)
 VALIDATORS = (f"{PACKAGE}.DefaultJwtValidator", f"{PACKAGE}.BrokerJwtValidator")
-# With these, Kafka's broker gets a token of its own, also if it never uses one.
+# With these, Kafka's broker gets a token of its own, even if it never uses one.
 LOGIN_HANDLERS = (
     f"{PACKAGE}.OAuthBearerLoginCallbackHandler",
     f"{PACKAGE}.secured.OAuthBearerLoginCallbackHandler",

@@ -55,7 +55,7 @@ class PlanExecutor:
         self._on_response = on_response
         self._durability = TopicDurability(lambda: context.config, broker.configs)
         self._channels: dict[int, Channel] = {}
-        # Number of comparisons that were started. Only the latest one goes on.
+        # Number of comparisons that were started. Only the latest one continues.
         self._comparison = 0
 
     # --- plans ---

@@ -58,7 +58,7 @@ async def answer(context: Context, asked: StopReplicaRequest) -> StopReplicaResp
 
 
 def stop(context: Context, key: TopicPartition, state: StopReplicaRequest.StopReplicaPartitionState) -> int:
-    """Stops one replica. Returns NONE also if this broker does not have it (rule stale-requests)."""
+    """Stops one replica. Returns NONE even if this broker does not have it (rule stale-requests)."""
     replicas = context.replicas
     # An offline replica may have files that cannot be deleted, if a log directory has failed.
     logs = replicas.logs
