@@ -4,6 +4,7 @@ import shutil
 from pathlib import Path
 
 import pytest
+from confluent_kafka.admin import NewTopic
 
 from kstore.cli.main import main
 from tests.damage.cluster import KEY, TOPIC, Cluster
@@ -53,9 +54,14 @@ def test_partition_returns_with_its_files(tmp_path):
         assert cluster.log(node).log_end_offset == 4
 
 
-def test_topic_of_a_lost_partition_can_be_deleted(tmp_path):
+def test_topic_of_a_lost_partition_can_be_deleted_and_created_again(tmp_path):
     with Cluster(tmp_path, 2) as cluster:
         wait_until_offline(cluster, node := lose_only_replica(cluster, ""))
         cluster.admin.delete_topics([TOPIC])[TOPIC].result(30)
         cluster.wait(lambda: KEY not in node.context.replicas.logs.offline, "the deletion")
         assert TOPIC not in cluster.admin.list_topics(timeout=30).topics
+        cluster.wait(lambda: all(TOPIC not in each.image.topics for each in cluster.all), "all forget the topic")
+        new = NewTopic(TOPIC, 1, replica_assignment=[[node.context.node_id]])
+        cluster.wait(lambda: cluster.admin.create_topics([new])[TOPIC].exception(30) is None, "the creation")
+        cluster.wait(lambda: KEY in node.context.replicas.logs.logs, "the new log")
+        cluster.append([batch(1)])

@@ -528,6 +528,7 @@ class ControllerDecisions:
         for key in keys:
             if key.topic in self.image.topics and key.topic in self.deleting:
                 self.deleting[key.topic].add((broker_id, key.partition))
+                self.offline.get(broker_id, set()).discard(key)  # A new topic may get the same name.
                 topics[key.topic] = self.image.topics[key.topic]
         return [
             name

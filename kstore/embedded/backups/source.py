@@ -17,6 +17,7 @@ from pathlib import Path
 
 from kstore.cluster import tiered
 from kstore.cluster.image import ClusterImage
+from kstore.cluster.metadata_log.metadata_load import check_for_damage
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC
 from kstore.embedded.backups.broker_offsets import SnapshotClient, broker_of
@@ -26,7 +27,7 @@ from kstore.embedded.queues.finished import first_words, readers_in
 from kstore.embedded.queues.stored_queue import read_queue
 from kstore.embedded.reading.cursor_file import parse_commit
 from kstore.embedded.readonly.log import ReadonlyLog
-from kstore.errors import BackupError, CursorError, QueueError
+from kstore.errors import BackupError, CorruptRecordError, CursorError, QueueError
 from kstore.log.dirs.contents import partitions_in
 from kstore.log.dirs.dir_lock import is_locked_by_kafka
 from kstore.log.dirs.meta_properties import read_meta_properties
@@ -138,8 +139,12 @@ class Source:
         return content
 
     def check_complete(self, content: Content, cluster: ClusterImage) -> None:
-        """Raises BackupError, or ChangedError if a partition is missing."""
+        """Raises BackupError, or ChangedError if a partition or the end of the metadata log is missing."""
         assert self.owner is not None
+        try:
+            check_for_damage(content.logs[0].path, needs_flushed_end=True)
+        except (CorruptRecordError, FileNotFoundError) as error:  # The broker may be changing the log.
+            raise ChangedError(str(error), patience_s=1) from error
         names = {log.name for log in content.logs}
         for topic, image in cluster.topics.items():
             if tiered.is_tiered(cluster, topic) and tiered.has_kafkas_archives(cluster):

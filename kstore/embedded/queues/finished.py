@@ -132,7 +132,7 @@ def _name_or_path(reader: object) -> str:
     if isinstance(reader, os.PathLike) or (isinstance(reader, str) and os.sep in reader):
         return os.path.realpath(expand_home(reader, os.path.isfile))
     if not isinstance(reader, str):
-        raise TypeError(f'delete_finished takes names or paths of readers, such as ["mailer"], not {reader!r:.80}')
+        raise TypeError(f'delete_finished takes names or paths of readers, such as "mailer", not {reader!r:.80}')
     if not re.fullmatch(READER_NAME, reader) or reader.endswith(READER_SUFFIXES):
         raise ValueError(
             f"delete_finished: {reader!r:.250} is not a valid name of a queue or cursor; to name a file, write"

@@ -9,11 +9,12 @@ import os
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.storage.file_records import FileRecords
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
+from kstore.cluster.metadata_log.metadata_load import check_for_damage
 from kstore.cluster.metadata_log.metadata_replay import MAX_BATCH_BYTES
 from kstore.cluster.metadata_log.snapshot import find_snapshots
 from kstore.cluster.records import ImageBuilder
 from kstore.embedded.verifying.findings import Findings
-from kstore.errors import KafkaError
+from kstore.errors import CorruptRecordError, KafkaError
 from kstore.log.segment.batch_walk import walk
 from kstore.model import METADATA_TOPIC
 from kstore.protocol.messages.control_records import decode_control_record
@@ -52,7 +53,14 @@ class MetadataCheck:
         for name in names:
             self._read(os.path.join(self._directory, name), offset)
         if self._is_whole:
+            self._check_end()
             self.image = self._builder.build(offset=0, epoch=0)
+
+    def _check_end(self) -> None:
+        try:
+            check_for_damage(self._directory, needs_flushed_end=True)
+        except CorruptRecordError as error:
+            self._findings.damaged(self._directory, "metadata", str(error))
 
     def _read(self, path: str, first_offset: int) -> None:
         records = FileRecords(path, writable=False)
