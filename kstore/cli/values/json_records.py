@@ -17,13 +17,14 @@ from typing import NamedTuple
 
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.places import parse_time_ms
-from kstore.cli.values.json_lines import DETAIL_FIELDS
+from kstore.cli.values.decoder import HEX, TEXT
+from kstore.cli.values.json_lines import CHECKSUM_FIELDS, DETAIL_FIELDS, checksum_of
 from kstore.model import LONG_MAX, JsonObject
 
 FIELDS = {"topic", "partition", "offset", "timestamp", "timestamp_type", "headers"}
 LAST_PARTITION, LAST_TIMESTAMP = 2**31 - 1, LONG_MAX
 BYTES = {"key", "value", "key_base64", "value_base64"}
-ALL_FIELDS = {*FIELDS, *BYTES, *DETAIL_FIELDS}
+ALL_FIELDS = {*FIELDS, *BYTES, *DETAIL_FIELDS, *CHECKSUM_FIELDS}
 LIST_HINT = "; put each record on its own line, without a list, or add --input-format json"
 HEADER_FIELDS = {"key", "value", "value_base64"}
 # The fields of `kcat -J` -> ours.
@@ -140,9 +141,6 @@ def of_kcat(row: JsonObject) -> JsonObject:
 
 
 def warnings_of(row: JsonObject) -> Iterator[str]:
-    for name in ("key", "value"):
-        if row.get(f"{name}_format") and row.get(f"{name}_base64"):
-            yield f'"{name}" was decoded, so the original bytes in "{name}_base64" are written'
     if (timestamp := row.get("timestamp")) is not None and parse_timestamp(row) is None:
         yield "a timestamp of -1 counts as missing, so the record gets the current time"
     elif isinstance(timestamp, int) and timestamp in SECONDS:
@@ -195,7 +193,9 @@ def parse_bytes(row: JsonObject, name: str) -> bytes | None:
     encoded = row.get(f"{name}_base64")
     text = row.get(name)
     if encoded is not None:
-        if text is not None and not row.get(f"{name}_format"):
+        if row.get(f"{name}_format"):
+            refuse_edited(row, name)
+        elif text is not None:
             raise ValueError(f"give {name} or {name}_base64, not both")
         try:
             return b64decode(encoded, validate=True)
@@ -204,6 +204,20 @@ def parse_bytes(row: JsonObject, name: str) -> bytes | None:
     if text is None:
         return None
     return (text if isinstance(text, str) else json_text(text)).encode()
+
+
+def refuse_edited(row: JsonObject, name: str) -> None:
+    """The original bytes of a decoded key or value would undo an edit, such as a redaction. Raises ValueError."""
+    decoded, checksum = row.get(name), row.get(f"{name}_checksum")
+    is_json = row[f"{name}_format"] not in (TEXT, HEX)
+    # A cell of CSV holds JSON as text, and is None if it is empty.
+    texts = [json_text(decoded) if is_json else str(decoded or ""), *([decoded] if isinstance(decoded, str) else ())]
+    if not any(checksum_of(text, is_json=is_json) == checksum for text in texts):
+        problem = "was changed after it was decoded" if checksum else f'has no "{name}_checksum" to show an edit'
+        raise ValueError(
+            f'"{name}" {problem}, and kstore cannot encode it. To write it as plain text, remove "{name}_base64". To'
+            f' write the original bytes, remove "{name}" and "{name}_format"'
+        )
 
 
 def parse_number(row: JsonObject, name: str, last: int) -> int | None:

@@ -10,7 +10,15 @@ from kstore._native.batches.record import Record
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import encode_json, terminal_text
 from kstore.cli.values.decoder import PARTS, Content
-from kstore.cli.values.json_lines import DETAIL_FIELDS, Decode, details_of, export_line, header_rows
+from kstore.cli.values.json_lines import (
+    CHECKSUM_FIELDS,
+    DETAIL_FIELDS,
+    Decode,
+    checksum_of,
+    details_of,
+    export_line,
+    header_rows,
+)
 from kstore.embedded.reading.views.scan import Scan
 from kstore.model import JsonObject
 from kstore.times import timestamp_text
@@ -91,7 +99,7 @@ def write_json_lines(scan: Scan, out: BinaryIO, decoders: Decoders | None) -> in
 def write_csv(scan: Scan, out: BinaryIO, decoders: Decoders | None) -> int:
     """Null is an empty cell, and empty text is `""`. The module csv of Python 3.11 cannot tell them apart."""
     is_terminal = out.isatty()
-    header = ",".join([CSV_HEADER, *(DETAIL_FIELDS if decoders else ())])
+    header = ",".join([CSV_HEADER, *(DETAIL_FIELDS + CHECKSUM_FIELDS if decoders else ())])
     # Excel needs the byte order mark to recognize UTF-8.
     out.write((b"" if is_terminal else codecs.BOM_UTF8) + f"{header}\r\n".encode())
     count = 0
@@ -100,8 +108,9 @@ def write_csv(scan: Scan, out: BinaryIO, decoders: Decoders | None) -> int:
             (key, key_base64), (value, value_base64), details = _cells(record.key), _cells(record.value), ""
         else:
             contents = [decoders(partition)(record, part) for part in PARTS]
-            (key, key_base64), (value, value_base64) = map(_decoded_cells, contents)
+            (key, key_base64, key_checksum), (value, value_base64, value_checksum) = map(_decoded_cells, contents)
             details = "".join(f",{_quoted(_escaped(each))}" if each else "," for each in _details(contents))
+            details += f",{key_checksum},{value_checksum}"
         timestamp = timestamp_text(record.timestamp) if record.timestamp >= 0 else ""
         headers = _quoted(_escaped(encode_json(header_rows(record)))) if record.headers else ""
         line = f"{partition},{record.offset},{timestamp},{key},{value},{headers},{key_base64},{value_base64}{details}"
@@ -127,11 +136,13 @@ def _cells(data: bytes | None) -> tuple[str, str]:
     return _quoted(text), ""
 
 
-def _decoded_cells(content: Content | None) -> tuple[str, str]:
+def _decoded_cells(content: Content | None) -> tuple[str, str, str]:
+    """The cells for the text, the bytes, and the checksum of the text."""
     if content is None or content.form is None:
-        return _cells(content.data if content else None)
+        return *_cells(content.data if content else None), ""
     text = CONTROLS.sub(_unicode_escape, _escaped(content.text) if content.is_json else content.text)
-    return "" if CHANGED_INSIDE.search(text) else _quoted(text), _quoted(b64encode(content.data).decode())
+    text, cell = ("", "") if CHANGED_INSIDE.search(text) else (text, _quoted(text))
+    return cell, _quoted(b64encode(content.data).decode()), checksum_of(text, is_json=content.is_json)
 
 
 def _escaped(text: str) -> str:
