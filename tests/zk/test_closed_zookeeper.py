@@ -164,6 +164,21 @@ def test_each_refusal_names_the_key_and_the_cure(
     assert cure in capsys.readouterr().err
 
 
+def test_user_that_is_added_by_address_is_closed_like_the_other_znodes(
+    start: Start, closed: dict[str, str], authority: Authority, stranger: KazooClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    broker = start(1, closed)
+    stores = {"keyStore": closed["zookeeper.ssl.keystore.location"], "trustStore": authority.trust}
+    flags = [f"-Dzookeeper.ssl.{name}.location={file} -Dzookeeper.ssl.{name}.type=PEM" for name, file in stores.items()]
+    monkeypatch.setenv("KAFKA_OPTS", " ".join(["-Dzookeeper.client.secure=true", *flags]))
+    assert main(["users", "add", "alice", "--password", "secret", "--zookeeper", closed["zookeeper.connect"]]) == 0
+    with pytest.raises(NoAuthError):
+        stranger.get("/config/users/alice")
+    assert writable(stranger, "/config") == []
+    delete = ["users", "delete", "alice", "-b", f"127.0.0.1:{broker.port}"]
+    eventually(lambda: main(delete), wanted=lambda status: status == 0)
+
+
 @pytest.mark.extended
 def test_trust_store_is_the_only_source_of_trust(
     start: Start, with_tls: dict[str, str], authority: Authority, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -5,11 +5,12 @@ import sys
 from contextlib import ExitStack
 
 from kstore._native.system_clock import SystemClock
-from kstore.cli.clients.zookeeper import in_session
+from kstore.cli.clients.zookeeper import in_session, security_from_environment
 from kstore.cli.terminal.errors import CommandError
 from kstore.cluster.access.records import credential_records
 from kstore.cluster.access.users import CredentialChanges
-from kstore.cluster.zk.registries.user_znodes import UserZnodes
+from kstore.cluster.zk.open_znodes import is_open
+from kstore.cluster.zk.registries.user_znodes import USERS, UserZnodes
 from kstore.cluster.zk.session import ZkSession
 from kstore.errors import DirectoryInUseError, KstoreError
 from kstore.server.app import open_logs
@@ -27,8 +28,13 @@ def store_user(options: argparse.Namespace, changes: CredentialChanges) -> None:
 
     try:
         if options.zookeeper is not None:
-            in_session(write_znode, options.zookeeper, options.timeout, makes_chroot=True)
-            print("kstore: this znode has no ACL; with zookeeper.set.acl use --server-config", file=sys.stderr)
+            security = security_from_environment()
+            is_closed = in_session(
+                has_closed_users, options.zookeeper, options.timeout, security=security, makes_chroot=True
+            )
+            in_session(write_znode, options.zookeeper, options.timeout, security=security._replace(set_acl=is_closed))
+            if not is_closed:
+                print("kstore: this znode has no ACL; with zookeeper.set.acl use --server-config", file=sys.stderr)
         elif options.data_dir is not None:
             write_record(ServerConfig.from_arguments(options.data_dir, 0), options.name, changes)
         elif connect := (config := ServerConfig.from_file(options.server_config)).zookeeper_connect:
@@ -45,6 +51,14 @@ def store_user(options: argparse.Namespace, changes: CredentialChanges) -> None:
         raise CommandError(f"{error}; add the user through the running broker, with --bootstrap-server") from None
     except KstoreError as error:
         raise CommandError(str(error)) from None
+
+
+async def has_closed_users(session: ZkSession) -> bool:
+    """True if the znodes show that the brokers have `zookeeper.set.acl`. A new znode does not inherit an ACL."""
+    for path in (USERS, "/config"):
+        if (acl := await session.get_acl(path)) is not None:
+            return not is_open(path, acl)
+    return False
 
 
 def write_record(config: ServerConfig, user: str, changes: CredentialChanges) -> None:

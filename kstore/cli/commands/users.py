@@ -19,9 +19,9 @@ from kstore.security.scram_credential import MAX_ITERATIONS, MIN_ITERATIONS, SAL
 COLUMNS = (Column("USER", "user"), Column("MECHANISM", "mechanism"), Column("ITERATIONS", "iterations", right=True))
 
 ADD_EXAMPLES = """
-kstore users add alice --config admin.properties        asks for the password
-kstore users add admin --data-dir data < password.txt   before the first start of a single broker
-kstore users add admin --zookeeper zookeeper1:2181      before the first start of a cluster
+kstore users add alice --config admin.properties           asks for the password
+kstore users add admin --data-dir data < password.txt      before the first start of a single broker
+kstore users add admin --server-config server.properties   before the first start of a cluster
 """
 
 
@@ -60,7 +60,10 @@ def add_commands(commands: Commands) -> None:
         help="write to the directory of a standalone broker; a new directory gets node id 1",
     )
     offline.add_argument(
-        "--zookeeper", metavar="HOST:PORT", help="write to ZooKeeper, at the cluster's zookeeper.connect"
+        "--zookeeper",
+        metavar="HOST:PORT",
+        help="write to ZooKeeper, at the cluster's zookeeper.connect; the znode gets an ACL only if the cluster's"
+        " znodes have one already, so prefer --server-config",
     )
     offline.add_argument(
         "--server-config",
