@@ -1,11 +1,12 @@
 """The check before any move: could a broker that receives replicas or leaders harm the cluster?
 
-A fact that cannot be read causes a warning, and never a refusal.
+A fact that cannot be read counts as a danger if it decides which records are kept. Otherwise it causes a warning.
 """
 
 from collections.abc import Collection, Iterator
 
 from kstore.cli.admin.min_isr import MIN_ISR, warn_of_min_isr
+from kstore.cli.clients.survey import Survey
 from kstore.cli.inspection import retention
 from kstore.cli.inspection.configs import Values, misdirected_brokers, read_broker_values, read_topic_values
 from kstore.cli.inspection.disks import Disks
@@ -54,9 +55,7 @@ class _Check:
         found = read_topic_values(survey, survey.brokers, topics, [*retention.TOPIC_KEYS, MIN_ISR, TIERED])
         values = {(broker, topic): each for broker, own in found.items() for topic, each in own.items()}
         if GROUPS_TOPIC in topics:
-            if not (defaults := read_broker_values(survey, [retention.OFFSETS_RETENTION])):
-                warn(f"{retention.OFFSETS_RETENTION} was not checked: that needs DescribeConfigs on the cluster")
-            for broker, own in defaults.items():
+            for broker, own in read_broker_values(survey, [retention.OFFSETS_RETENTION]).items():
                 values.get((broker, GROUPS_TOPIC), {}).update(own)
         return values
 
@@ -66,6 +65,12 @@ class _Check:
             if broker is not None and (values := self._values.get((broker, key[0]))):
                 return values
         return None
+
+    def _without_deleted(self, topics: set[str]) -> set[str]:
+        """Brokers do not describe a topic that was deleted since the plan."""
+        before = self._state.survey
+        ids = Survey(before.pool).topic_ids if topics else {}
+        return {name for name in topics if ids.get(name) == before.topic_ids[name]}
 
     def unreachable_brokers(self) -> Iterator[str]:
         survey, gainers = self._state.survey, set[int]().union(*self._gainers.values())
@@ -136,12 +141,15 @@ class _Check:
                 if old is None or new is None:
                     unknown.add(key[0])
                     continue
+                if key[0] == GROUPS_TOPIC and retention.OFFSETS_RETENTION not in old.keys() & new.keys():
+                    unknown.add(key[0])
                 for name in retention.stricter_keys(old, new):
                     found.setdefault((broker, name, new[name], old[name]), set()).add(key[0])
-        if unknown:
-            warn(
-                f"the retention and {MIN_ISR} of {some_of(sorted(unknown))} were not checked: that needs the"
-                " permission DescribeConfigs on the topics, and a response from their brokers"
+        if unknown := self._without_deleted(unknown):
+            yield (
+                f"the retention and cleanup policy of {some_of(sorted(unknown))} were not checked, so a new leader"
+                " might delete records. The check needs the permission DescribeConfigs on the topics and the cluster,"
+                " and a response from their brokers"
             )
         for (broker, name, strict, present), topics in sorted(found.items()):
             yield (
@@ -164,8 +172,9 @@ class _Check:
                 elif problems.stores[broker] != present:
                     found.setdefault((broker, present), set()).add(key[0])
         if unknown:
-            warn(
-                f"the remote storage of {some_of(sorted(unknown))} was not checked: that needs Describe on the cluster"
+            yield (
+                f"the remote storage of {some_of(sorted(unknown))} was not checked, so a new leader might lack archived"
+                " records. The check needs Describe on the cluster, and brokers that report their store"
             )
         for (broker, present), topics in sorted(found.items()):
             yield (

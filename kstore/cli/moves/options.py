@@ -22,7 +22,8 @@ def add_execution(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--force",
         action="store_true",
-        help="move even if a broker would run out of disk space, delete records or refuse writes, or cannot be reached",
+        help="move even if a broker would run out of disk space, delete records or refuse writes, or cannot be reached"
+        " or checked",
     )
     add_json(parser)
     add_connection(parser)

@@ -36,6 +36,7 @@ WHILE_DOWN = (
     "too few brokers",
     "has no live broker",
     "is not live",
+    "were not checked",
     "would require an unclean leader election",
 )
 AFTER_CHANGE = ("would have", "replication factor is changed", "would discard an in-sync replica")
@@ -168,7 +169,8 @@ class Operator:
         self.repeat()
 
     def repeat(self) -> None:
-        self._run(f"{self._last} --execute {self._random.choice(['--throttle 1kB'] * 4 + ['--throttle 1GB', ''])}")
+        start = "--execute --wait 0" if "drain" in self._last else "--execute"  # Otherwise a drain awaits its moves.
+        self._run(f"{self._last} {start} {self._random.choice(['--throttle 1kB'] * 4 + ['--throttle 1GB', ''])}")
 
     def cancel(self) -> None:
         name = self._choose_topic().name
@@ -255,6 +257,7 @@ class Operator:
         ran = self._kstore(*line.split(), "-b", self._live_servers, "--timeout", 60)
         self.history.append(f"$ kstore {line}\n{ran.out}{ran.err}")
         refusals = AFTER_CHANGE + (WHILE_DOWN if self._down else ())
+        refusals += ("not finished after 0 s",)
         assert ran.status == 0 or any(each in ran.err for each in refusals), ran.err
         return ran
 

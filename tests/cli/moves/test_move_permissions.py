@@ -1,4 +1,4 @@
-"""The check before a move warns and continues if the user lacks the permission to read a fact."""
+"""The check before a move needs --force if the user lacks the permission to read the retention."""
 
 import pytest
 
@@ -12,7 +12,7 @@ from tests.zk.zk_brokers import create_topic, kstore_member
 pytestmark = [pytest.mark.extended, pytest.mark.kafka]
 
 
-def test_user_who_may_not_read_configurations_can_move_and_cancel(kstore, tmp_path):
+def test_user_who_may_not_read_configurations_moves_only_with_force(kstore, tmp_path):
     def ask(line):
         return kstore(*line.split(), "-b", f"127.0.0.1:{ports[0]}", "--config", login)
 
@@ -30,11 +30,16 @@ def test_user_who_may_not_read_configurations_can_move_and_cancel(kstore, tmp_pa
         with running(*brokers):
             create_topic(brokers, "orders", [[1], [1]])
             allow("--operation describe --topic orders")
-            ran = eventually(lambda: ask("topics reassign orders --replicas 2"), wanted=lambda ran: ran.status == 0)
+            ran = eventually(
+                lambda: ask("topics reassign orders --replicas 2 --force"), wanted=lambda ran: ran.status == 0
+            )
             assert "free disk space of broker 2 was not checked" in ran.err
             allow("--operation alter --cluster")
-            eventually(lambda: ask("cluster rebalance").status, wanted=lambda status: status == 0)
+            eventually(lambda: ask("cluster rebalance --force").status, wanted=lambda status: status == 0)
             for command in ("cluster rebalance", "cluster drain 2", "topics reassign orders --replicas 2"):
                 ran = ask(f"{command} --execute --wait 60")
-                assert (ran.status, "of orders were not checked" in ran.err) == (0, True), ran
+                assert (ran.status, "of orders were not checked" in ran.err) == (1, True), ran
+                assert ask(f"{command} --execute --wait 60 --force").status == 0
+            allow("--operation DescribeConfigs --topic orders --cluster")
+            eventually(lambda: ask("cluster rebalance --execute --wait 60").status, wanted=lambda status: status == 0)
             assert (ask("topics reassign --cancel").status, ask("cluster status --wait 60").status) == (0, 0)

@@ -8,6 +8,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from kstore.cli.clients.pool import Pool
 from kstore.cli.commands.cluster import moving
 from kstore.cli.inspection.monitor import Monitor
+from kstore.cli.inspection.problems import read_problems
 from kstore.cli.moves import alter_replicas, cluster_state, stalls, throttle, waiting
 from kstore.cli.moves.throttle import throttled_topics
 from kstore.protocol.problem_kinds import ProblemKind
@@ -89,6 +90,8 @@ def test_receiver_with_another_store_or_none_is_refused(kstore, monkeypatch, add
         monkeypatch.setattr(cluster._nodes.get(3).context.tiering.shared.calls, "address", address)
         assert_refused(ask, f"broker 3 could not serve the archived records of orders: it has {shown}")
         assert f"Remote storage differs: broker 3; {shown}, but" in ask("cluster status").out
+        monkeypatch.setattr(cluster_state, "read_problems", lambda survey: read_problems(survey)._replace(stores={}))
+        assert_refused(ask, "the remote storage of orders was not checked")
 
 
 @pytest.mark.usefixtures("no_copying")
@@ -137,11 +140,17 @@ def test_full_disk_gets_no_replica_even_if_that_is_empty(ask, cluster, monkeypat
     assert ask("cluster drain 3").status == 0
 
 
-def test_unknown_facts_cause_warnings(ask, cluster, monkeypatch):
+def test_unknown_disk_space_causes_a_warning(ask, monkeypatch):
     monkeypatch.setattr(describe_log_dirs, "volume_of", lambda _: None)
+    ran = ask(f"{REASSIGN} --execute --wait 60")
+    assert (ran.status, ran.err.count("not checked")) == (0, 1), ran.err
+
+
+def test_unknown_retention_is_refused_unless_forced(ask, cluster):
     cluster.faults.disconnect(api="DescribeConfigs", times=None)
     ran = ask(f"{REASSIGN} --execute --wait 60")
-    assert (ran.status, ran.err.count("not checked")) == (0, 2), ran.err
+    assert (ran.status, "of orders were not checked" in ran.err, "nothing was moved" in ran.err) == (1, True, True)
+    assert ask(f"{REASSIGN} --execute --wait 60 --force").status == 0
 
 
 def test_shorter_retention_is_refused_unless_the_topic_has_its_own(ask):

@@ -155,6 +155,12 @@ def test_drain_takes_several_brokers_and_refuses_an_unknown_one(ask, cluster):
     assert "too few brokers would remain (brokers 1, 3)" in ask("cluster", "drain", 2, 4).err
 
 
+def test_drain_without_a_time_limit_exits_when_the_broker_is_empty(ask, cluster):
+    done = ask("cluster", "drain", 2, "--execute")
+    assert (done.status, done.out.splitlines()[-1]) == (0, "broker 2 has no replicas, and can be stopped"), done.err
+    assert 2 not in replicas_of(cluster, "orders")
+
+
 def test_target_that_is_lost_during_a_move_is_drained(ask, cluster, monkeypatch):
     def fetch_unless_target(member, key, leader_id):
         if member._context.node_id != 4:
@@ -162,7 +168,7 @@ def test_target_that_is_lost_during_a_move_is_drained(ask, cluster, monkeypatch)
 
     start_fetching = ClusterMember.start_fetching
     monkeypatch.setattr(ClusterMember, "start_fetching", fetch_unless_target)
-    assert ask("cluster", "drain", 2, "--execute").status == 0
+    assert ask("cluster", "drain", 2, "--execute", "--wait", 0).status == 1
     cluster.faults.stop_broker(4)
     done = ask("cluster", "drain", 4, *EXECUTE)
     assert (done.status, done.out.splitlines()[-1]) == (0, "broker 4 has no replicas, and is not live"), done.err

@@ -1,6 +1,7 @@
 """The command lines of `kstore cluster rebalance` and `kstore cluster drain`."""
 
 import argparse
+import math
 
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.moves.options import add_execution, check_execution
@@ -17,10 +18,7 @@ kstore cluster drain 2                            shows the plan
 kstore cluster drain 2 --execute --wait 3600      before removing broker 2, or after losing it
 kstore cluster drain 4 5 --execute --wait 3600    before removing two brokers
 """
-CONTINUES = (
-    "\nWithout --wait, the command exits with 0 as soon as the moves have started."
-    "\nIf you press Ctrl-C, the moves continue. Run the same command again to finish."
-)
+CONTINUES = "\nIf you press Ctrl-C, the moves continue. Run the same command again to finish."
 
 
 def add_moving(group: Commands) -> None:
@@ -31,7 +29,8 @@ def add_moving(group: Commands) -> None:
         summary="spread the replicas and leaders of all topics evenly over the brokers",
         description=(
             "Spreads replicas and leaders evenly, within each topic and in total, and across racks. It moves as few"
-            f"\nreplicas as it can, and then elects the preferred leaders.{CONTINUES}"
+            f"\nreplicas as it can, and then elects the preferred leaders."
+            f"\nWithout --wait, the command exits with 0 as soon as the moves have started.{CONTINUES}"
         ),
         examples=REBALANCE_EXAMPLES,
     )
@@ -48,7 +47,7 @@ def add_moving(group: Commands) -> None:
         run_drain,
         summary="move all replicas off a broker, so that it can be removed",
         description="Moves the replicas of these brokers to the others. This also works if the brokers are"
-        f" down.{CONTINUES}",
+        f" down.\nWith --execute, the command waits until the brokers are empty; --wait limits that time.{CONTINUES}",
         examples=DRAIN_EXAMPLES,
     )
     drain.set_defaults(copies=None)
@@ -68,5 +67,7 @@ def run_drain(options: argparse.Namespace) -> int:
     from kstore.cli.commands.cluster.moving import drain
 
     check_execution(options)
+    if options.execute and options.wait is None:
+        options.wait = math.inf  # After exit status 0, a script stops the broker.
     with ClusterClient.from_options(options) as client:
         return drain(client, options)
