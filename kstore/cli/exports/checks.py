@@ -8,7 +8,7 @@ from kstore.cli.clients.refusals import reason
 from kstore.cli.exports.directory import MAIN_FILE, ExportDirectory
 from kstore.cli.exports.history import part
 from kstore.cli.exports.model import EDIT_HINT
-from kstore.cli.exports.plan import Left, Plan, TopicPlan
+from kstore.cli.exports.plan import Left, Plan, TopicPlan, changelogs_of
 from kstore.cli.exports.replay import DELETION_ADVICE, check_replayed, has_other_records
 from kstore.cli.exports.session import Session, chunks
 from kstore.cli.exports.target import PROBE, ExistingTopic
@@ -39,6 +39,10 @@ def check_plan(session: Session, directory: ExportDirectory, plan: Plan) -> None
     if stranded := list(_stranded_groups(plan)):
         title = "these groups would skip new records, because their offsets lie beyond a log that has lost records"
         raise CommandError(_listed(title, stranded, "Move them with `kstore groups reset-offsets --to beginning`"))
+    if partial := list(_groups_with_partial_state(plan)):
+        title = "these Kafka Streams applications can neither continue nor start again with only a part of their state"
+        remedy = "Use an export that has the records of all their changelogs or of none"
+        raise CommandError(_listed(title, partial, remedy))
     new = [each for each in plan.open_topics if each.name not in target.topics]
     if names := [each.name for each in new if each.replicas > target.brokers]:
         raise CommandError(
@@ -117,6 +121,18 @@ def _stranded_groups(plan: Plan) -> Iterator[str]:
             end, saved_end = (dict(enumerate(each.end_offsets)).get(number, 0) for each in (existing, saved))
             if end < min(offset, saved_end):
                 yield f"group {name} has the offset {offset} in {topic}-{number}, which ends at {end}"
+
+
+def _groups_with_partial_state(plan: Plan) -> Iterator[str]:
+    for name in (name for name, group in plan.groups.items() if group.offsets):
+        changelogs = changelogs_of(plan.facts.export, name, plan.topics)
+        lost = [each.name for each in changelogs if each.has_lost_all_records]
+        if lost and (kept := [each.name for each in changelogs if not each.is_empty]):
+            yield (
+                f"group {name} has the records of {some_of(kept)}, but not of {some_of(lost)}. To rebuild all state,"
+                ' remove the former from "topics" and from the cluster. To continue without the latter, remove those'
+                ' from "topics"'
+            )
 
 
 def _check_internal_topics(session: Session, plan: Plan) -> None:

@@ -92,8 +92,17 @@ class TopicPlan:
     @property
     def has_deleted_saved_records(self) -> bool:
         """True for a kept topic that retention or `topics empty` has emptied. A replay needs one that begins at 0."""
-        is_empty = all(each.first_offset == each.end_offset for each in self.partitions)
-        return self.left is Left.KEPT and self.saved is not None and self.saved.has_records and is_empty
+        return self.left is Left.KEPT and self.saved is not None and self.saved.has_records and self.is_empty
+
+    @property
+    def is_empty(self) -> bool:
+        return all(each.first_offset == each.end_offset for each in self.partitions)
+
+    @property
+    def has_lost_all_records(self) -> bool:
+        if self.saved is None or self.left is Left.DELETED or not self.is_empty:
+            return False
+        return self.saved.has_records if self.saved.records else self.saved.first_offsets != self.saved.end_offsets
 
     @property
     def archive_id(self) -> str | None:
@@ -254,12 +263,13 @@ def _created(facts: Facts, name: str, records: SavedRecords | None) -> tuple[lis
 def _plan_group(facts: Facts, name: str, topics: Mapping[str, TopicPlan], parts: _Parts) -> SavedGroup:
     saved, unlisted = facts.export.groups[name], facts.history.unlisted
     was_claimed = unlisted is not None and name in unlisted.groups
+    has_lost_state = any(each.has_lost_all_records for each in changelogs_of(facts.export, name, topics))
     offsets = {}
     for topic in (topics[each] for each in saved.offsets if each in topics and topics[each].left is not Left.DELETED):
         is_unlisted = was_claimed and unlisted is not None and topic.name in unlisted.topics
         is_open = parts.take("offsets", name, topic.name, is_unlisted=is_unlisted)
         if not topic.left or (is_open and not facts.target.has_offsets(name, topic.name)):
-            offsets[topic.name] = list(_place(facts, saved.offsets[topic.name], topic))
+            offsets[topic.name] = list(_place(facts, [] if has_lost_state else saved.offsets[topic.name], topic))
     present = facts.target.group_settings.get(name, {}) if facts.is_in_use else {}
     known = {
         key: text
@@ -268,6 +278,18 @@ def _plan_group(facts: Facts, name: str, topics: Mapping[str, TopicPlan], parts:
         if parts.take("setting", name, key, is_unlisted=was_claimed) and key not in present
     }
     return replace(saved, offsets=offsets, settings=known)
+
+
+def changelogs_of(export: Export, group: str, topics: Mapping[str, TopicPlan]) -> list[TopicPlan]:
+    """Kafka Streams keeps its state in GROUP-STORE-changelog. Its offsets are valid only together with that state."""
+    saved = export.groups[group]
+    return [
+        topic
+        for name, topic in topics.items()
+        if name.endswith("-changelog") and name.removesuffix("-changelog").startswith(f"{group}-")
+        if name not in saved.offsets and not saved.is_share_group
+        if group == max((each for each in export.groups if name.startswith(f"{each}-")), key=len)
+    ]
 
 
 def _place(facts: Facts, commits: list[Commit], topic: TopicPlan) -> Iterator[Commit]:

@@ -6,7 +6,7 @@ from itertools import zip_longest
 from kstore.cli.exports.archives import Skip
 from kstore.cli.exports.history import part
 from kstore.cli.exports.model import Export, SavedAcl
-from kstore.cli.exports.plan import NO_AUTHORIZER, Left, Plan, TopicPlan
+from kstore.cli.exports.plan import NO_AUTHORIZER, Left, Plan, TopicPlan, changelogs_of
 from kstore.cli.terminal.output import Column, count_text, offsets_texts, one_line, print_table, some_of
 from kstore.cluster.quotas.entity import Entity
 from kstore.cluster.quotas.keys import BYTE_RATES
@@ -202,6 +202,14 @@ def losses_of(plan: Plan) -> Iterator[str]:
     for name, skip in plan.facts.archives.skipped.items() if plan.facts.archives else ():
         if skip in POSSIBLE_LOSSES:
             yield f"the archive {name}: {skip.value}; `kstore remote restore` can get it"
+    for name in (name for name, group in plan.groups.items() if group.offsets):
+        if lost_state := [
+            each.name for each in changelogs_of(plan.facts.export, name, plan.topics) if each.has_lost_all_records
+        ]:
+            yield (
+                f"group {name}: its offsets, because its state in {some_of(lost_state)} is lost. It starts at the first"
+                " records, rebuilds what it can of the state, and writes its output again"
+            )
     yield from unsupported_parts(plan)
 
 

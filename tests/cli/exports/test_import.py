@@ -229,6 +229,35 @@ def test_processed_records_of_a_repartition_topic_are_no_loss(old, new):
     assert all(text in output for text in ("1 offset lost (shop-count-repartition-1 3..3)", "orders: 8 offsets lost"))
 
 
+@pytest.fixture
+def streams(old):
+    """The applications `shop` and `shop-eu` have state, and `idle` has none yet."""
+    for name in ("orders", "shop-count-changelog", "shop-eu-count-changelog", "shop-eu-sum-changelog"):
+        old.create(name)
+        old.write(name, numbered(4))
+    old.create("idle-count-changelog")
+    for group in ("shop", "shop-eu", "idle"):
+        old.commit(group, "orders", 3)
+
+
+def test_streams_application_without_its_state_starts_at_the_first_records(streams, old, new):
+    old.run(EXPORT, "--records=orders,shop-count-changelog")
+    for command in (PLAN, IMPORT, IMPORT):
+        output = new.run(command).out
+        assert (output.count("its state in"), "group shop-eu: its offsets, because" in output) == (1, True)
+    assert [new.offsets(group, "orders") for group in ("shop", "shop-eu", "idle")] == [[3], [0], [3]]
+
+
+@pytest.mark.parametrize(("removed", "offset"), [("shop-eu-count-changelog", 0), ("shop-eu-sum-changelog", 3)])
+def test_streams_application_with_a_part_of_its_state_is_refused(streams, old, new, removed, offset):
+    old.run(EXPORT, "--records=orders,shop-eu-count-changelog")
+    assert "but not of shop-eu-sum-changelog" in new.run(IMPORT, status=1).err
+    assert not new.topics
+    edit(lambda document: document["topics"].pop(removed))
+    new.run(IMPORT)
+    assert new.offsets("shop-eu", "orders") == [offset]
+
+
 def test_reformatted_export_goes_into_two_clusters(exported, start):
     MAIN_FILE.write_text(json.dumps(saved(), indent=8, sort_keys=True))
     for path in Path("saved").iterdir():
