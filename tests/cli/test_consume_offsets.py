@@ -11,6 +11,8 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
+from kstore.cli.commands.consume import reading
+from kstore.cli.terminal.pipes import Output
 from tests.judge.java import wait_until
 
 COUNT = 3000
@@ -99,6 +101,16 @@ def test_pipe_into_produce_loses_nothing_if_the_destination_goes_down(kstore_bro
     with piped(command, destination.bootstrap_servers) as produce:
         assert produce.wait(60) == 0
     assert [each.value.decode() for each in destination.read("copy")] == [*LINES, "later"]
+
+
+def test_reader_of_a_pipe_is_not_awaited_after_each_batch(kstore, kstore_broker, command, monkeypatch):
+    deliveries = []
+    monkeypatch.setattr(reading, "DELIVERY_INTERVAL_S", 3600)
+    monkeypatch.setattr(reading, "BATCH", 10)
+    monkeypatch.setattr(Output, "may_deliver_later", True)
+    monkeypatch.setattr(Output, "deliver", lambda _: deliveries.append(sys.stdout.flush()))
+    assert (kstore(*command[3:]).out.split(), committed(kstore_broker)) == (LINES, COUNT)
+    assert 1 <= len(deliveries) < 10
 
 
 def is_writing_to_a_full_pipe(process):

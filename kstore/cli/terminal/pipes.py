@@ -66,6 +66,15 @@ class Output:
     def __init__(self) -> None:
         self._pipe = _pipe_of(sys.stdout)
         self._expects_receipts = False
+        self._has_waited = False
+
+    @property
+    def may_deliver_later(self) -> bool:
+        """True if `deliver` takes time, and the kind of the reader is known.
+
+        Before that, `kstore produce` could start, read and fail unnoticed, and would count as an ordinary reader.
+        """
+        return self._expects_receipts or self._has_waited
 
     def notice_reader(self) -> None:
         """Call it before writing, because a reader that fails at its first record takes its locks with it."""
@@ -82,6 +91,7 @@ class Output:
         while not self._is_taken(self._pipe):
             if has_left:
                 raise BrokenPipeError(errno.EPIPE, os.strerror(errno.EPIPE))
+            self._has_waited = True
             has_left, pause_ms = bool(closing.poll(pause_ms)), min(pause_ms + 1, LONGEST_PAUSE_MS)
 
     def _is_taken(self, pipe: int) -> bool:

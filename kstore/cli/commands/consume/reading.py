@@ -4,7 +4,7 @@ import argparse
 import sys
 import time
 from collections.abc import Callable, Collection, Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING
 
 from kstore.cli.clients.librdkafka import Connection
@@ -30,8 +30,9 @@ from kstore.times import timestamp_text
 if TYPE_CHECKING:
     from confluent_kafka import Consumer, Message, TopicPartition
 
-# Behind a slow reader, the group may drop this member before a batch is printed. It has to advance all the same.
-FLUSH_INTERVAL_S = 0.5
+# While records flow, the reader of a pipe is awaited only this often, because both sides stand still meanwhile. That
+# also happens within a batch: behind a slow reader, the group may drop this member before the batch is printed.
+DELIVERY_INTERVAL_S = 1.0
 LOST_PLACE = ("_AUTO_OFFSET_RESET", "_LOG_TRUNCATION")
 
 
@@ -83,6 +84,8 @@ class Reading:
         self._finished: set[Key] = set()
         self._offsets = offsets
         self._output = Output()
+        # When the printed records have to be delivered. None if no records await that, or if the output has failed.
+        self._due_s: float | None = None
         self._offline = OfflinePartitions(connection, consumer, "the other partitions are read meanwhile")
         self._offline.note(connection.metadata(consumer), self._chosen)
         # The partitions that were offline at the start, so that their offsets are still unknown.
@@ -157,6 +160,7 @@ class Reading:
             self._offsets.on_assigned(partitions)
 
     def _revoked(self, consumer: "Consumer", partitions: "list[TopicPartition]") -> None:
+        self._deliver()  # Otherwise the next owner would print these records again.
         gone = {(found.topic, found.partition) for found in partitions}
         self._partitions -= gone
         self._at_end -= gone
@@ -165,37 +169,49 @@ class Reading:
 
     def run(self) -> None:
         with HeldSignals() as signals:
-            for messages in signals.read(self._batches()):
-                self._print_batch(messages)
+            try:
+                for messages in signals.read(self._batches()):
+                    self._print_batch(messages)
+                self._deliver()
+                signals.raise_held()
+            except (CommandError, KeyboardInterrupt):
+                with suppress(BrokenPipeError):
+                    self._deliver()
+                raise
+            finally:
+                self._due_s = None  # If a write fails, Python may drop what it had buffered.
         if self._left != 0 and (hidden := self._still_hidden()):
             warn_of_hidden(self._options, hidden)
 
     def _batches(self) -> "Iterator[list[Message]]":
         while not self._is_done():
-            if messages := self._reader.poll(BATCH if self._left is None else min(BATCH, self._left)):
-                yield messages
+            yield (messages := self._reader.poll(BATCH if self._left is None else min(BATCH, self._left)))
             if not messages or self._postponed:
                 self._follow_leaders()
 
     def _print_batch(self, messages: "list[Message]") -> None:
-        """If a write fails, Python may drop what it had buffered. So no further offset is stored then."""
         try:
             self._output.notice_reader()
-            flushed_s = time.monotonic()
             for message in messages:
+                if self._due_s is None:
+                    self._due_s = time.monotonic() + DELIVERY_INTERVAL_S
                 self._on_message(message)
-                if time.monotonic() - flushed_s > FLUSH_INTERVAL_S:
-                    self._flush()
-                    flushed_s = time.monotonic()
-            self._flush()
-        except CommandError:
-            self._flush()
-            raise
+                if time.monotonic() > self._due_s:
+                    self._deliver()
+            if messages and self._output.may_deliver_later:
+                sys.stdout.flush()
+            else:
+                self._deliver()
         except KeyboardInterrupt:  # This is a second signal, so the reader of the output has probably stalled.
+            self._due_s = None
             discard_output(sys.stdout)
             raise
 
-    def _flush(self) -> None:
+    def _deliver(self) -> None:
+        """Stores the offsets of the printed records, after the reader has taken them."""
+        if self._due_s is None:
+            return
+        self._due_s = None
         if self._offsets is None:
             sys.stdout.flush()
         else:
