@@ -113,6 +113,31 @@ def test_reader_of_a_pipe_is_not_awaited_after_each_batch(kstore, kstore_broker,
     assert 1 <= len(deliveries) < 10
 
 
+@pytest.mark.extended
+def test_printed_records_are_committed_before_a_rebalance(kstore, kstore_broker, command, monkeypatch):
+    def poll_through_a_rebalance(reader, most):
+        if len(batches) == 1:
+            with closing(Consumer({"bootstrap.servers": kstore_broker.bootstrap_servers, "group.id": "g"})) as other:
+                reader._consumer.pause(reader._consumer.assignment())
+                other.subscribe(["other"])
+                wait_until(lambda: is_rebalanced(reader, other), timeout=60, what="a commit")
+            reader._consumer.resume([TopicPartition("t", 0)])
+        if messages := poll(reader, most):
+            batches.append(messages)
+        return messages
+
+    def is_rebalanced(reader, other):
+        assert (other.poll(0.01), poll(reader, 1)) == (None, [])
+        return committed(kstore_broker) == len(batches[0])
+
+    batches, poll = [], reading.Reader.poll
+    kstore_broker.create_topic("other")
+    monkeypatch.setattr(reading, "DELIVERY_INTERVAL_S", 3600)
+    monkeypatch.setattr(Output, "may_deliver_later", True)
+    monkeypatch.setattr(reading.Reader, "poll", poll_through_a_rebalance)
+    assert kstore(*command[3:], "-X", "heartbeat.interval.ms=100").out.split() == LINES
+
+
 def is_writing_to_a_full_pipe(process):
     return "pipe_write" in Path(f"/proc/{process.pid}/wchan").read_text()
 
