@@ -75,6 +75,18 @@ def test_records_that_stay_in_the_pipe_are_printed_again(kstore, kstore_broker, 
 
 
 @pytest.mark.linux
+def test_signal_ends_a_group_whose_pipe_nobody_reads(kstore_broker, command):
+    kstore_broker.fill("few", ["a", "b"])
+    words = ["consume", "few", "--group", "g", "--from-beginning", "-b", kstore_broker.bootstrap_servers]
+    with subprocess.Popen([*command[:3], *words], stdout=-1, bufsize=0) as process:
+        assert process.stdout.read(1) == b"a"
+        process.terminate()
+        assert process.wait(30) in (-signal.SIGTERM, 128 + signal.SIGTERM)
+    again = subprocess.run([*command[:3], *words, "-e"], capture_output=True, timeout=60)
+    assert again.stdout == b"a\nb\n"
+
+
+@pytest.mark.linux
 @pytest.mark.parametrize(
     "form", ["", *(pytest.param(each, marks=pytest.mark.extended) for each in ("--json", "-i json"))]
 )
@@ -108,7 +120,7 @@ def test_reader_of_a_pipe_is_not_awaited_after_each_batch(kstore, kstore_broker,
     monkeypatch.setattr(reading, "DELIVERY_INTERVAL_S", 3600)
     monkeypatch.setattr(reading, "BATCH", 10)
     monkeypatch.setattr(Output, "may_deliver_later", True)
-    monkeypatch.setattr(Output, "deliver", lambda _: deliveries.append(sys.stdout.flush()))
+    monkeypatch.setattr(Output, "deliver", lambda *_: not deliveries.append(sys.stdout.flush()))
     assert (kstore(*command[3:]).out.split(), committed(kstore_broker)) == (LINES, COUNT)
     assert 1 <= len(deliveries) < 10
 

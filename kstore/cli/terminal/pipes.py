@@ -11,13 +11,15 @@ Only Linux has locks on pipes, and tells a writer the number of unread bytes.
 
 import errno
 import fcntl
+import math
 import os
 import select
 import stat
 import struct
 import sys
 import termios
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Protocol
 
@@ -26,6 +28,8 @@ SENDS_RECEIPTS, ALL_WRITTEN = 0, 1
 # struct flock: type, whence, start, length, process id.
 LOCK = struct.Struct("hhqqi0q")
 FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1, 20
+# After a signal, the reader has this long. A supervisor that reads nothing would otherwise have to kill the command.
+STOPPING_WAIT_S = 2.0
 
 
 class Stream(Protocol):
@@ -67,6 +71,7 @@ class Output:
         self._pipe = _pipe_of(sys.stdout)
         self._expects_receipts = False
         self._has_waited = False
+        self._deadline_s = math.inf
 
     @property
     def may_deliver_later(self) -> bool:
@@ -80,19 +85,27 @@ class Output:
         """Call it before writing, because a reader that fails at its first record takes its locks with it."""
         self._expects_receipts = self._expects_receipts or self._is_locked(SENDS_RECEIPTS)
 
-    def deliver(self) -> None:
-        """Flushes, and waits until the reader has taken everything. Raises BrokenPipeError if it leaves before."""
+    def deliver(self, is_stopping: Callable[[], bool] = lambda: False) -> bool:
+        """Flushes, and waits until the reader has taken everything. Raises BrokenPipeError if it leaves before.
+
+        False if the command is stopping, and the reader has used up its time.
+        """
         sys.stdout.flush()
         if self._pipe is None:
-            return
+            return True
         closing = select.poll()
         closing.register(self._pipe, select.POLLERR)
         pause_ms, has_left = FIRST_PAUSE_MS, False
         while not self._is_taken(self._pipe):
             if has_left:
                 raise BrokenPipeError(errno.EPIPE, os.strerror(errno.EPIPE))
+            if is_stopping():
+                self._deadline_s = min(self._deadline_s, time.monotonic() + STOPPING_WAIT_S)
+                if time.monotonic() >= self._deadline_s:
+                    return False
             self._has_waited = True
             has_left, pause_ms = bool(closing.poll(pause_ms)), min(pause_ms + 1, LONGEST_PAUSE_MS)
+        return True
 
     def _is_taken(self, pipe: int) -> bool:
         """The order matters: only a receipt that is seen after an empty pipe covers its last bytes."""

@@ -141,6 +141,9 @@ def of_kcat(row: JsonObject) -> JsonObject:
 
 
 def warnings_of(row: JsonObject) -> Iterator[str]:
+    for name in ("key", "value"):
+        if row.get(f"{name}_format") and row.get(f"{name}_base64") and not row.get(f"{name}_checksum"):
+            yield f'"{name}" was decoded, so the original bytes in "{name}_base64" are written'
     if (timestamp := row.get("timestamp")) is not None and parse_timestamp(row) is None:
         yield "a timestamp of -1 counts as missing, so the record gets the current time"
     elif isinstance(timestamp, int) and timestamp in SECONDS:
@@ -212,11 +215,10 @@ def refuse_edited(row: JsonObject, name: str) -> None:
     is_json = row[f"{name}_format"] not in (TEXT, HEX)
     # A cell of CSV holds JSON as text, and is None if it is empty.
     texts = [json_text(decoded) if is_json else str(decoded or ""), *([decoded] if isinstance(decoded, str) else ())]
-    if not any(checksum_of(text, is_json=is_json) == checksum for text in texts):
-        problem = "was changed after it was decoded" if checksum else f'has no "{name}_checksum" to show an edit'
+    if checksum and not any(checksum_of(text, is_json=is_json) == checksum for text in texts):
         raise ValueError(
-            f'"{name}" {problem}, and kstore cannot encode it. To write it as plain text, remove "{name}_base64". To'
-            f' write the original bytes, remove "{name}" and "{name}_format"'
+            f'"{name}" was changed after it was decoded, and kstore cannot encode it. To write it as plain text, remove'
+            f' "{name}_base64". To write the original bytes, remove "{name}_checksum"'
         )
 
 

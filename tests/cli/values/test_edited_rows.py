@@ -46,10 +46,9 @@ def row() -> JsonObject:
         lambda row: row["value"].update(id=9007199254740992),
         lambda row: row.update(value=None),
         lambda row: row.pop("value"),
-        lambda row: row.pop("value_checksum"),
     ],
 )
-def test_row_that_may_be_edited_is_refused(row: JsonObject, edit: Callable[[JsonObject], object]) -> None:
+def test_edited_row_is_refused(row: JsonObject, edit: Callable[[JsonObject], object]) -> None:
     edit(row)
     with pytest.raises(UsageError, match="kstore cannot encode it"):
         parse_record(json.dumps(row), "line 1")
@@ -62,7 +61,8 @@ def test_reformatted_row_is_not_an_edit(row: JsonObject) -> None:
 
 def test_both_ways_out_work(row: JsonObject) -> None:
     row["value"] = {"card": "xxx"}
-    del row["value_base64"], row["key"], row["key_format"]
+    row["key"] = "edited"
+    del row["value_base64"], row["key_checksum"]
     assert parse_record(json.dumps(row), "line 1")[:2] == (FRAMED, b'{"card":"xxx"}')
 
 

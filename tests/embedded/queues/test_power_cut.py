@@ -90,9 +90,8 @@ def test_loss_of_records_that_are_flushed_and_in_no_checkpoint_is_an_error(tmp_p
         fill(machine.log, 10)
         drain(machine.queue())
         machine.log.flush()
-        machine.crash(9)
-        with pytest.raises(kstore.QueueError, match="kstore log reset"):
-            machine.queue().take(timeout_s=0)
+        with pytest.raises(kstore.KafkaStorageError, match="records are lost"):
+            machine.crash(9)
 
 
 def test_recovery_on_a_full_disk_leaves_no_list_that_lacks_it(tmp_path, monkeypatch):

@@ -125,7 +125,7 @@ def test_epochs_are_found_again_in_kafkas_format() -> None:
 def test_partitions_with_the_same_epochs_share_them() -> None:
     caches = [LeaderEpochCache(MemoryDirectory()) for _ in range(2)]
     for epochs in caches:
-        epochs._store.replace_file(LEADER_EPOCH_CHECKPOINT, b"0\n2\n2 6\n3 8\n")
+        epochs._directory.replace_file(LEADER_EPOCH_CHECKPOINT, b"0\n2\n2 6\n3 8\n")
         epochs.load()
     assert caches[0].entries is caches[1].entries
     caches[0].assign(4, 9)

@@ -84,6 +84,7 @@ class Reading:
         self._finished: set[Key] = set()
         self._offsets = offsets
         self._output = Output()
+        self._signals = HeldSignals()
         # When the printed records have to be delivered. None if no records await that, or if the output has failed.
         self._due_s: float | None = None
         self._offline = OfflinePartitions(connection, consumer, "the other partitions are read meanwhile")
@@ -168,7 +169,7 @@ class Reading:
             self._offsets.on_revoked(gone)
 
     def run(self) -> None:
-        with HeldSignals() as signals:
+        with self._signals as signals:
             try:
                 for messages in signals.read(self._batches()):
                     self._print_batch(messages)
@@ -214,8 +215,7 @@ class Reading:
         self._due_s = None
         if self._offsets is None:
             sys.stdout.flush()
-        else:
-            self._output.deliver()
+        elif self._output.deliver(lambda: self._signals.is_asked):
             self._offsets.on_flushed(self._partitions)
 
     def _follow_leaders(self) -> None:
