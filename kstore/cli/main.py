@@ -5,7 +5,6 @@ import signal
 import sys
 from collections.abc import Sequence
 
-from kstore.cli.clients.completers import complete_if_asked
 from kstore.cli.commands import acls, certs, completion, forward, groups, quotas, users
 from kstore.cli.commands.cluster import command as cluster
 from kstore.cli.commands.consume import command as consume
@@ -15,6 +14,7 @@ from kstore.cli.commands.remote import command as remote
 from kstore.cli.commands.topics import command as topics
 from kstore.cli.commands.transactions import command as transactions
 from kstore.cli.console import command as console
+from kstore.cli.inspection.completers import complete_if_asked
 from kstore.cli.terminal import habits
 from kstore.cli.terminal.arguments import Parser
 from kstore.cli.terminal.errors import CommandError

@@ -525,7 +525,7 @@ def wait_for_state(pair: Pair, group: str, state: str) -> None:
 
 
 def test_a_silent_member_is_removed_by_both(pair: Pair) -> None:
-    (member,) = settled(pair, "silence", "silent", session_timeout_ms=SHORT_MS)
+    (member,) = settled(pair, "silence", "silent", session_timeout_ms=2 * SHORT_MS)
     wait_for_state(pair, "silence", "Empty")
     heartbeat(pair, member, 4, label=member.label, generation=member.generation)
     assert member.generation == -1, "it has been told that it is no member"

@@ -151,7 +151,7 @@ def test_record_from_the_future_is_named_once_and_kept(idle: Idle, caplog: pytes
 def test_store_that_is_only_read_compacts_only_topics_with_a_time_limit(tmp_path: Path) -> None:
     clock = ManualClock(NOW)
     with kstore.LogStore.open(tmp_path, clock=clock, background=False) as store:
-        store.create("a-free", cleanup_policy="compact", segment_ms=1000)
+        store.create("a-free", cleanup_policy="compact", segment_ms=1000, max_compaction_lag_ms=2**63 - 1)
         store.create("limited", cleanup_policy="compact", max_compaction_lag_ms=1000 * LAG_S)
         for name in ("a-free", "limited"):
             store.log(name).append(b"erase me", key=b"k")

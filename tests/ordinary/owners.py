@@ -55,8 +55,9 @@ class Owner:
     def truncate(self, log, share):
         """Returns the offset at this share of the log, and the new end or REFUSED."""
         offset = log.start_offset + round(share * (log.end_offset - log.start_offset))
+        starts = (each.base_offset for each in log.read_batches() if each.base_offset <= offset < each.next_offset)
         try:
-            return offset, log.truncate_to(offset)
+            return offset, log.truncate_to(max(log.start_offset, next(starts, offset)))
         except (InvalidTxnStateError, kstore.OffsetOutOfRangeError):
             return offset, REFUSED
         except kstore.KafkaStorageError as error:

@@ -2,6 +2,7 @@
 
 import logging
 import multiprocessing
+import re
 import traceback
 from contextlib import suppress
 from itertools import islice
@@ -143,7 +144,9 @@ class Calls:
         """Also resets the readers, which the manual asks for. None if the offset has just been deleted."""
         try:
             end_offset = self.log.truncate_to(offset)
-        except kstore.OffsetOutOfRangeError:
+        except kstore.OffsetOutOfRangeError as error:
+            if named := re.search(r"to (\d+) to remove it", str(error)):
+                return self.truncate(int(named[1]), positions)
             assert offset < self.log.start_offset
             return None
         with self.log.queue(QUEUE) as queue:

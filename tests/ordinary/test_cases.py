@@ -234,13 +234,13 @@ def test_all_readers_report_a_partition_without_files(path, is_clean, caplog, ca
     assert caplog.text.count("records are lost") == 1
 
 
-def test_single_log_without_its_partition_is_reported(path, caplog):
+def test_single_log_without_its_partition_is_reported(path):
     with open_log(path) as log:
         fill(log, 3)
     shutil.rmtree(path / "log-0")
     assert main(["log", "verify", str(path)]) == 1
-    open_log(path).close()
-    assert "records are lost" in caplog.text
+    with pytest.raises(kstore.KafkaStorageError, match="records are lost"):
+        open_log(path)
 
 
 def test_compaction_of_only_the_first_batch_of_an_aborted_transaction_is_no_damage(path):

@@ -2,7 +2,7 @@
 
 `calls` is the ordinary form, or in the portable build (`KSTORE_PORTABLE=1`, and on macOS) the one in plain POSIX.
 
-In dependency order: build, disk_reads, byte_locks, inotify, dirty_limit, linux, posix.
+In dependency order: build, disk_reads, byte_locks, inotify, dirty_limit, pipe_state, linux, posix.
 """
 
 from typing import TYPE_CHECKING

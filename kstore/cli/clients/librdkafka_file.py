@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from kstore.cli.clients.broker_connection import Security
-from kstore.cli.clients.options import ADDRESS_KEYS, SECURITY_KEYS, unsupported_text
+from kstore.cli.clients.client_keys import ADDRESS_KEYS, SECURITY_KEYS, unsupported_text
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import warn
 from kstore.errors import ConfigError

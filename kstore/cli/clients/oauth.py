@@ -18,7 +18,7 @@ from typing import NamedTuple
 from urllib import request
 from urllib.parse import urlencode, urlsplit
 
-from kstore.cli.clients.refusals import ProviderError
+from kstore.cli.terminal.errors import ProviderError
 from kstore.errors import ConfigError
 from kstore.security.tls import describe_error
 

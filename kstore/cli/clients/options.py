@@ -4,6 +4,7 @@ import argparse
 import os
 from typing import TYPE_CHECKING, Any
 
+from kstore.cli.clients.client_keys import ADDRESS_KEYS
 from kstore.cli.terminal.errors import UsageError
 
 if TYPE_CHECKING:
@@ -18,8 +19,6 @@ DEFAULT_TIMEOUT = 10.0
 # A dead leader is replaced when its ZooKeeper session has expired, after 18 s by default.
 DEFAULT_FAILOVER_TIMEOUT = 60.0
 # librdkafka's keys for the address, and the beginnings of its keys for TLS and logins.
-ADDRESS_KEYS = ("metadata.broker.list", "bootstrap.servers")
-SECURITY_KEYS = ("security.protocol", "sasl.", "ssl.", "https.", "enable.sasl.", "enable.ssl.")
 
 
 class DefaultAddress(str):
@@ -113,11 +112,6 @@ def key_values(words: list[str], option: str) -> dict[str, str]:
             raise UsageError(f"{option} {word}: give KEY=VALUE")
         values[key] = value
     return values
-
-
-def unsupported_text(keys: list[str]) -> str:
-    names = ", ".join(keys)
-    return f"kstore's own client does not support {names}; librdkafka only sends and reads records"
 
 
 def client_properties(

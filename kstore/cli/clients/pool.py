@@ -8,26 +8,23 @@ from contextlib import suppress
 from typing import Self
 
 from kstore.cli.clients.broker_connection import Address, BrokerConnection, Security, parse_addresses
+from kstore.cli.clients.client_keys import ADDRESS_KEYS, SECURITY_KEYS, unsupported_text
 from kstore.cli.clients.options import (
-    ADDRESS_KEYS,
-    SECURITY_KEYS,
     bootstrap_of,
     client_properties,
     key_values,
-    unsupported_text,
 )
 from kstore.cli.clients.refusals import (
     NO_COORDINATOR,
     NO_SUCH_TOPIC,
     NOT_CONTROLLER,
     UNKNOWN_TOPIC,
-    ProviderError,
     TimedOutError,
     no_broker_text,
     reason,
     refusal,
 )
-from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.cli.terminal.errors import CommandError, ProviderError, UsageError
 from kstore.error_names import error_codes
 from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest
 from kstore.protocol.messages.metadata import MetadataRequest, MetadataResponse

@@ -61,10 +61,6 @@ class DeniedError(PermanentError):
     """The client lacks a permission."""
 
 
-class ProviderError(CommandError):
-    """The OAuth provider has sent no token, so it is no use to try another broker."""
-
-
 def reason(code: int, message: str | None) -> str:
     known, message = REASONS.get(code), message and own_words(message)
     if known and message and message.lower().rstrip(".") != known:

@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, NamedTuple
 
-from kstore.cli.clients.completers import complete_groups
 from kstore.cli.clients.options import add_connection
 from kstore.cli.clients.refusals import NO_SUCH_GROUP, DeniedError
+from kstore.cli.inspection.completers import complete_groups
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.output import (

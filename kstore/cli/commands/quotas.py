@@ -6,8 +6,8 @@ from collections.abc import Callable
 from kstore import units
 from kstore.cli.admin.quotas import alter, describe
 from kstore.cli.clients.cluster_client import ClusterClient
-from kstore.cli.clients.completers import COMPLETION_TIMEOUT
 from kstore.cli.clients.options import add_connection
+from kstore.cli.inspection.completers import COMPLETION_TIMEOUT
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import Column, one_line, print_table

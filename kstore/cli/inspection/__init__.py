@@ -3,5 +3,5 @@
 It needs no librdkafka. A figure that a broker does not send is None, and the others stay.
 
 In dependency order: quorum, configs, retention, safety, topics, archives, problems, health, offsets, disks,
-groups, transactions, moves, records, group_times, history, monitor.
+groups, transactions, moves, records, group_times, history, monitor, completers.
 """

@@ -7,12 +7,8 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
 
 from kstore.errors import KstoreError
-
-if TYPE_CHECKING:
-    pass
 
 FAILED = 1
 USAGE = 2
@@ -22,6 +18,10 @@ class CommandError(Exception):
     """Ends the command with one line on standard error."""
 
     status = FAILED
+
+
+class ProviderError(CommandError):
+    """The OAuth provider has sent no token, so it is no use to try another broker."""
 
 
 class UsageError(CommandError):

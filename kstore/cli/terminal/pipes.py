@@ -6,27 +6,23 @@ sends receipts. They are two locks on the pipe, which end with the process:
     SENDS_RECEIPTS   held from the start
     ALL_WRITTEN      held while brokers have acknowledged all that was read, and released before the next read
 
-Only Linux has locks on pipes, and tells a writer the number of unread bytes.
+On other systems than Linux, the output counts as taken at once.
 """
 
 import errno
-import fcntl
 import math
 import os
 import select
-import stat
-import struct
 import sys
-import termios
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Protocol
 
+from kstore._native.system import pipe_state
+
 # The byte that each lock covers.
 SENDS_RECEIPTS, ALL_WRITTEN = 0, 1
-# struct flock: type, whence, start, length, process id.
-LOCK = struct.Struct("hhqqi0q")
 FIRST_PAUSE_MS, LONGEST_PAUSE_MS = 1, 20
 # After a signal, the reader has this long. A supervisor that reads nothing would otherwise have to kill the command.
 STOPPING_WAIT_S = 2.0
@@ -38,7 +34,7 @@ class Stream(Protocol):
 
 def _pipe_of(stream: Stream) -> int | None:
     with suppress(OSError, ValueError):  # It has no descriptor.
-        if sys.platform == "linux" and stat.S_ISFIFO(os.fstat(stream.fileno()).st_mode):
+        if pipe_state.has_state(stream.fileno()):
             return stream.fileno()
     return None
 
@@ -48,20 +44,19 @@ class Receipts:
 
     def __init__(self, stream: Stream) -> None:
         self._pipe = _pipe_of(stream)
-        self._lock(fcntl.LOCK_SH, SENDS_RECEIPTS)
+        self._lock(SENDS_RECEIPTS, is_held=True)
 
     @contextmanager
     def all_written(self) -> Iterator[None]:
-        self._lock(fcntl.LOCK_SH, ALL_WRITTEN)
+        self._lock(ALL_WRITTEN, is_held=True)
         try:
             yield
         finally:
-            self._lock(fcntl.LOCK_UN, ALL_WRITTEN)
+            self._lock(ALL_WRITTEN, is_held=False)
 
-    def _lock(self, operation: int, position: int) -> None:
+    def _lock(self, position: int, *, is_held: bool) -> None:
         if self._pipe is not None:
-            with suppress(OSError):  # A sandbox may have no such locks. The writer then sees an ordinary reader.
-                fcntl.lockf(self._pipe, operation, 1, position)
+            pipe_state.set_lock(self._pipe, position, is_held=is_held)
 
 
 class Output:
@@ -109,13 +104,9 @@ class Output:
 
     def _is_taken(self, pipe: int) -> bool:
         """The order matters: only a receipt that is seen after an empty pipe covers its last bytes."""
-        is_empty = not any(fcntl.ioctl(pipe, termios.FIONREAD, bytes(4)))
+        is_empty = pipe_state.is_empty(pipe)
         self.notice_reader()
         return is_empty and (not self._expects_receipts or self._is_locked(ALL_WRITTEN))
 
     def _is_locked(self, position: int) -> bool:
-        if self._pipe is not None:
-            with suppress(OSError):
-                found = fcntl.fcntl(self._pipe, fcntl.F_GETLK, LOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, position, 1, 0))
-                return bool(LOCK.unpack(found)[0] != fcntl.F_UNLCK)
-        return False
+        return self._pipe is not None and pipe_state.is_locked(self._pipe, position)

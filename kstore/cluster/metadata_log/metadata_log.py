@@ -66,6 +66,8 @@ class MetadataWrite:
     def run(self) -> None:
         if self.job is not None:
             self.job.run()
+            if self.job.error is None:  # A later start then notices if the change is lost.
+                FlushNotes().note(self.job.directory, self.image.offset + 1, create=True)
 
 
 class Preparation:
@@ -328,7 +330,6 @@ class MetadataLog:
             except KafkaError:
                 self._take_back(write.info.first_offset, now_ms)
                 raise
-        FlushNotes().note(self._log.directory, write.image.offset + 1, create=True)
         self._log.maybe_increment_high_watermark(write.image.offset + 1)
         self._must_abort = False
         self._unsnapshotted += write.info.size_in_bytes

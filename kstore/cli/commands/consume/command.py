@@ -4,10 +4,10 @@ import argparse
 import re
 from contextlib import closing
 
-from kstore.cli.clients.completers import add_topic
 from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.options import add_connection
 from kstore.cli.clients.reader import BATCH, READER_CONFIG
+from kstore.cli.inspection.completers import add_topic
 from kstore.cli.terminal.arguments import Commands, add_command, add_json, integer
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.places import BEGINNING, RequestedOffset, parse_offset

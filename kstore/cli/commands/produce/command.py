@@ -7,12 +7,12 @@ import sys
 from collections.abc import Iterable
 
 from kstore._native.compression_types import COMPRESSION_NAMES
-from kstore.cli.clients.completers import add_topic
 from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.options import add_connection
 from kstore.cli.commands.produce.inputs import Input, read_records
 from kstore.cli.commands.produce.limits import read_limits
 from kstore.cli.commands.produce.sending import RecordFailedError, Sending
+from kstore.cli.inspection.completers import add_topic
 from kstore.cli.terminal.arguments import Commands, add_command, integer
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.habits import did_you_mean

@@ -2,7 +2,6 @@
 
 import argparse
 from contextlib import nullcontext
-from typing import TYPE_CHECKING
 
 from kstore.cli.archives.opening import store_of, suggesting_rebuild
 from kstore.cli.clients.options import TopicOrClientConfig, add_connection, key_values
@@ -11,9 +10,6 @@ from kstore.cli.terminal.errors import FAILED, UsageError, reporting
 from kstore.cli.terminal.store_options import add_store_options
 from kstore.local_path import local_path
 from kstore.units import without_units
-
-if TYPE_CHECKING:
-    pass
 
 INIT_EXAMPLES = """
 kstore remote init s3://bucket/kstore -b broker:9092

@@ -7,11 +7,11 @@ from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
 from kstore.cli.admin.min_isr import MIN_ISR, check_min_isr
-from kstore.cli.clients.completers import add_topic
 from kstore.cli.clients.options import TopicOrClientConfig, add_connection, key_values
 from kstore.cli.clients.refusals import UNKNOWN_TOPIC, raise_if_topic_refused
 from kstore.cli.commands.topics.elect import add_elect
 from kstore.cli.commands.topics.reassign_options import add_reassign
+from kstore.cli.inspection.completers import add_topic
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json, integer
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.habits import with_topic_key_hint

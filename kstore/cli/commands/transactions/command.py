@@ -4,9 +4,9 @@ import argparse
 import sys
 from typing import TYPE_CHECKING
 
-from kstore.cli.clients.completers import add_topic
 from kstore.cli.clients.options import add_connection
 from kstore.cli.commands.transactions.requests import ask_coordinator, describe, listed, time_text
+from kstore.cli.inspection.completers import add_topic
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json
 from kstore.cli.terminal.errors import FAILED, CommandError
 from kstore.cli.terminal.output import Column, one_line, print_json, print_table
