@@ -131,7 +131,7 @@ class ShareStory(Story):
 
     def _lags(self) -> list[int]:
         with Pool(self.cluster.bootstrap, 30) as pool:
-            group = read_groups(Survey(pool), self.topic).get(self.topic)
+            group = read_groups(Survey(pool)).get(self.topic)
         return [] if group is None else list(group.share_lags.values())
 
     def _let_readers_come_to_the_end(self) -> None:
