@@ -124,11 +124,14 @@ def test_upgrade_stops_at_the_first_failure_and_can_go_back(lab: Cluster) -> Non
     first = "kafka2" if lab.status()["controller"] == 1 else "kafka1"
     others = tuple(name for name in BROKERS if name != first)
     before = lab.start_times("kstore", others)
+    drop_ins, reload = "/run/systemd/system/kstore.service.d", "sudo systemctl daemon-reload"
     with lab.load("failed-upgrade"):
-        lab[first].run("sudo chown root: /data/kafka-logs/.lock && sudo chmod 600 /data/kafka-logs/.lock")
+        # Only the service meets this fault. The check before the restart would find wrong permissions of the file.
+        hidden = r"printf '[Service]\nInaccessiblePaths=/data/kafka-logs/.lock\n'"
+        lab[first].run(f"sudo mkdir -p {drop_ins} && {hidden} | sudo tee {drop_ins}/fault.conf && {reload}")
         output = lab.play("upgrade.yml", fails=True)
         assert re.search(rf"{first}: kstore does not become ready.*Permission denied", output)
-        lab[first].run("sudo chown kstore: /data/kafka-logs/.lock")
+        lab[first].run(f"sudo rm {drop_ins}/fault.conf && {reload}")
         lab.play(f"upgrade.yml -e kstore_version={OLD_VERSION}")
     assert lab.start_times("kstore", others) == before
     assert {lab.running_version(name) for name in BROKERS} == {OLD_VERSION}
