@@ -113,6 +113,10 @@
     - name: Start
       ansible.builtin.include_tasks: start.yml
 
+- name: Give up the only replicas of a lost disk
+  ansible.builtin.include_tasks: give_up.yml
+  when: kstore_accept_data_loss | bool and not cluster_has_kraft | bool
+
 - name: Find the controller
   ansible.builtin.command: /usr/local/bin/kstore cluster status --json
   register: kstore_status
