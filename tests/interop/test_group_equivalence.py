@@ -495,20 +495,27 @@ def test_groups_get_the_same_answers_from_both(pair: Pair, seed: int) -> None:
 # Time-outs: the group of the last one to be given up is the same on both in the end
 
 
+def wait_for_answers(pair: Pair, *processes: Process) -> None:
+    """`settle` also returns while both brokers still owe an answer, for example because both wait for the disk."""
+    deadline = time.monotonic() + PATIENCE_S
+    while waiting := [process.name for process in processes if process.waits_for is not None]:
+        assert time.monotonic() < deadline, f"no answer for {waiting}"
+        pair.settle()
+
+
 def settled(pair: Pair, group: str, *names: str, **times: int) -> list[Process]:
     """Members of one stable group."""
     members = [pair.process(name, group) for name in names]
     for process in members:
         join(pair, process, 3, label="", protocols=PROTOCOLS[0], **times)
+        wait_for_answers(pair, members[0])
     # With no initial delay the first was alone at first.
     for process in members[:-1]:
         join(pair, process, 5, label=process.label, protocols=PROTOCOLS[0], **times)
-    deadline = time.monotonic() + PATIENCE_S
-    while any(process.waits_for is not None for process in members):
-        assert time.monotonic() < deadline, "a join is not answered"
-        pair.settle()
+    wait_for_answers(pair, *members)
     for process in sorted(members, key=lambda one: one.leads_over is None):
         sync(pair, process, 5, generation=process.generation)
+    wait_for_answers(pair, *members)
     assert [process.is_synced for process in members] == [True] * len(members)
     return members
 
@@ -528,6 +535,7 @@ def test_a_silent_member_is_removed_by_both(pair: Pair) -> None:
     (member,) = settled(pair, "silence", "silent", session_timeout_ms=2 * SHORT_MS)
     wait_for_state(pair, "silence", "Empty")
     heartbeat(pair, member, 4, label=member.label, generation=member.generation)
+    wait_for_answers(pair, member)
     assert member.generation == -1, "it has been told that it is no member"
 
 
@@ -536,16 +544,20 @@ def test_a_member_that_does_not_rejoin_is_removed_by_both(pair: Pair) -> None:
     join(pair, leader, 5, label=leader.label, protocols=PROTOCOLS[1], rebalance_timeout_ms=SHORT_MS)
     assert leader.waits_for is not None
     wait_for_state(pair, "lateness", "CompletingRebalance")
+    wait_for_answers(pair, leader)
     assert leader.leads_over == [leader.label]
     heartbeat(pair, late, 4, label=late.label, generation=late.generation)
+    wait_for_answers(pair, late)
     assert late.generation == -1
 
 
 def test_a_member_that_does_not_sync_is_removed_by_both(pair: Pair) -> None:
     process = pair.process("mute", "muteness")
     join(pair, process, 3, label="", protocols=PROTOCOLS[0], rebalance_timeout_ms=SHORT_MS)
+    wait_for_answers(pair, process)
     wait_for_state(pair, "muteness", "Empty")
     sync(pair, process, 5, generation=process.generation)
+    wait_for_answers(pair, process)
     assert process.generation == -1
 
 
@@ -553,7 +565,9 @@ def test_a_pending_member_that_never_uses_its_id_is_removed_by_both(pair: Pair) 
     (member,) = settled(pair, "patience", "member")
     pending = pair.process("pending", "patience")
     join(pair, pending, 9, label="", protocols=PROTOCOLS[0], session_timeout_ms=SHORT_MS)
+    wait_for_answers(pair, pending)
     join(pair, member, 9, label=member.label, protocols=PROTOCOLS[0])
     assert member.waits_for is not None
     wait_for_state(pair, "patience", "CompletingRebalance")
+    wait_for_answers(pair, member)
     assert member.leads_over == [member.label]
