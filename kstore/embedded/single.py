@@ -116,7 +116,7 @@ def load_single(logs: LogManager, directory: str, now_ms: int) -> Partition:
     if logs.vanished and not logs.logs:
         raise KafkaStorageError(
             f"{directory}: records are lost, because the directory {min(logs.vanished)} was removed. Put it back, or"
-            f" delete {directory} to begin a new log"
+            f" delete the files {directory}/*-offset-checkpoint to begin a new log"
         )
     log = logs.get_or_create(next(iter(logs.logs), ONLY), now_ms=now_ms)
     # A new epoch after a crash lets other readers detect lost records (KIP-320).

@@ -1,6 +1,8 @@
 """A log of the library that is known to lack records does not open, until they are given up."""
 
+import glob
 import os
+import re
 import shlex
 import shutil
 
@@ -45,6 +47,19 @@ def test_log_opens_again_when_its_directory_is_back(tmp_path, shared):
     shutil.move(tmp_path / "away", partition)
     with Log.open(tmp_path / "events", shared=shared) as log:
         assert len(list(log)) == RECORDS
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_advice_for_a_removed_partition_begins_a_new_log_and_spares_other_files(tmp_path, shared):
+    shutil.rmtree(fill(tmp_path / "events"))
+    (tmp_path / "events" / "notes.txt").write_text("mine")
+    with pytest.raises(KafkaStorageError, match="log-0 was removed") as refusal:
+        Log.open(tmp_path / "events", shared=shared)
+    for path in glob.glob(re.search(r"delete the files (\S+)", str(refusal.value))[1]):
+        os.remove(path)
+    with Log.open(tmp_path / "events", shared=shared) as log:
+        assert log.append("new") == 0
+    assert (tmp_path / "events" / "notes.txt").exists()
 
 
 @pytest.mark.parametrize("shared", [False, True])
