@@ -169,20 +169,12 @@ class Pool:
         self, request: RequestMessage[ResponseType], versions: range, *, codes: Callable[[ResponseType], Sequence[int]]
     ) -> ResponseType:
         """Retries while the controller changes. `codes` returns the error codes in a response. Raises CommandError."""
-        deadline = time.monotonic() + self.timeout
-        while True:
-            metadata = self.metadata([])
-            failure = CommandError("the cluster has no controller: is ZooKeeper running?")
-            if any(each.node_id == metadata.controller_id for each in metadata.brokers):
-                try:
-                    response = self.ask(self.known[metadata.controller_id], request, versions, may_repeat=False)
-                    if NOT_CONTROLLER not in codes(response) or time.monotonic() > deadline:
-                        return response
-                except NoResponseError as error:
-                    failure = TimedOutError(f"the controller {error}")
-            if time.monotonic() > deadline:
-                raise failure
-            time.sleep(RETRY_S)
+        return self._ask_until_settled(
+            "controller",
+            self._find_controller,
+            lambda address: self.ask(address, request, versions, may_repeat=False),
+            lambda response: NOT_CONTROLLER not in codes(response),
+        )
 
     def ask_coordinator(
         self,
@@ -194,20 +186,48 @@ class Pool:
         key_type: int = GROUP_KEY,
     ) -> ResponseType:
         """As `ask_controller`, while the coordinator of a group or a transaction is dead, moves or is busy."""
+        return self._ask_until_settled(
+            "coordinator",
+            lambda: self._find_coordinator(key, key_type),
+            lambda address: self.ask(address, request, versions),
+            lambda response: NOT_YET.isdisjoint(codes(response)),
+        )
+
+    def _find_controller(self) -> Address | CommandError:
+        metadata = self.metadata([])
+        if any(each.node_id == metadata.controller_id for each in metadata.brokers):
+            return self.known[metadata.controller_id]
+        return CommandError("the cluster has no controller: is ZooKeeper running?")
+
+    def _find_coordinator(self, key: str, key_type: int) -> Address | CommandError:
+        found = self.ask_any(FindCoordinatorRequest(key=key, key_type=key_type), FIND_VERSIONS)
+        if not found.error_code:
+            return Address(found.host, found.port)
+        failure = refusal(found.error_code, found.error_message)
+        if found.error_code not in NO_COORDINATOR:
+            raise failure
+        return failure
+
+    def _ask_until_settled(
+        self,
+        role: str,
+        find: Callable[[], Address | CommandError],
+        ask: Callable[[Address], ResponseType],
+        is_final: Callable[[ResponseType], bool],
+    ) -> ResponseType:
+        """`find` returns the broker that has the role, or the error to raise if none has it by the deadline."""
         deadline = time.monotonic() + self.timeout
         while True:
-            found = self.ask_any(FindCoordinatorRequest(key=key, key_type=key_type), FIND_VERSIONS)
-            if found.error_code:
-                failure = refusal(found.error_code, found.error_message)
-                if found.error_code not in NO_COORDINATOR:
-                    raise failure
+            found = find()
+            if isinstance(found, CommandError):
+                failure = found
             else:
                 try:
-                    response = self.ask(Address(found.host, found.port), request, versions)
-                    if not any(code in NOT_YET for code in codes(response)) or time.monotonic() > deadline:
+                    response = ask(found)
+                    if is_final(response) or time.monotonic() > deadline:
                         return response
                 except NoResponseError as error:
-                    failure = TimedOutError(f"the coordinator {error}")
+                    failure = TimedOutError(f"the {role} {error}")
             if time.monotonic() > deadline:
                 raise failure
             time.sleep(RETRY_S)
