@@ -15,7 +15,7 @@ from kstore._native.compression_types import COMPRESSION_NAMES
 from kstore.config_def import ConfigValue
 from kstore.errors import InvalidConfigError
 from kstore.late_imports import load
-from kstore.log.config import LogConfig
+from kstore.log.config import SAFE_COMPACTION_LAG_MS, LogConfig
 from kstore.log.topic_keys import TOPIC_KEYS, require_same_settings, validate
 from kstore.times import MILLISECOND
 
@@ -25,8 +25,6 @@ if TYPE_CHECKING:
 # The library deletes no record by default. A store writes these values into each new topic, because the defaults of a
 # broker would apply otherwise.
 KEEP = {"cleanup.policy": "delete", "retention.bytes": "-1", "retention.ms": "-1"}
-# Without a limit, the deleted values of a compacted log that changes little would stay in its files for ever.
-MAX_COMPACTION_LAG_MS = 7 * 24 * 3600 * 1000
 # A retention limit gets a warning if a segment may be more than so many times as large, or as old.
 SEGMENT_FACTOR = 8
 
@@ -102,7 +100,7 @@ def compaction_limit(configs: Mapping[str, str]) -> dict[str, str]:
     """The default `max.compaction.lag.ms` of a log with these settings, if it is compacted and has none."""
     if "max.compaction.lag.ms" in configs or "compact" not in configs.get("cleanup.policy", ""):
         return {}
-    return {"max.compaction.lag.ms": str(max(MAX_COMPACTION_LAG_MS, int(configs.get("min.compaction.lag.ms", 0))))}
+    return {"max.compaction.lag.ms": str(max(SAFE_COMPACTION_LAG_MS, int(configs.get("min.compaction.lag.ms", 0))))}
 
 
 def _text_of(name: str, value: OptionValue) -> str:

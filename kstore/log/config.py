@@ -16,6 +16,9 @@ from kstore.model import LONG_MAX
 if TYPE_CHECKING:
     from kstore.config_def import ConfigValue
 
+# The default `max.compaction.lag.ms` of the library and of the broker. Kafka has no limit, so the deleted values of a
+# compacted log that changes little stay in its files for ever.
+SAFE_COMPACTION_LAG_MS = 7 * 24 * 3600 * 1000
 
 COMPRESSION_IDS = {
     "producer": PRODUCER_COMPRESSION,

@@ -7,7 +7,7 @@ is generated from this one.
 from collections.abc import Container
 from typing import NamedTuple
 
-from kstore.log.config import LogConfig
+from kstore.log.config import SAFE_COMPACTION_LAG_MS, LogConfig
 from kstore.model import LONG_MAX
 
 # The kinds of brokers.
@@ -66,7 +66,7 @@ _ROWS = (
     ),
     SafeDefault(
         "log.cleaner.max.compaction.lag.ms",
-        "604800000",
+        str(SAFE_COMPACTION_LAG_MS),
         str(LONG_MAX),
         "Compaction removes a deleted value after seven days, or after a larger min.compaction.lag.ms",
     ),
