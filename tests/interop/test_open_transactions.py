@@ -123,6 +123,8 @@ def committed_values(broker: Broker) -> list[str]:
 def test_open_transaction_ends(start: Start, tmp_path: Path, before: str, after: str, decision: bool | None) -> None:
     directory = tmp_path / "data"
     broker = start(before, directory)
+    if (before, after) == ("kstore", "3.9.1"):
+        set_transaction_version(broker.port, 0)
     leave_open(broker, 10_000 if decision is None else 120_000)  # Only an undecided transaction has to time out.
     broker.kill()
     if before == "kstore" != after:

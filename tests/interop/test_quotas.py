@@ -9,6 +9,7 @@ import pytest
 from kstore.cli.main import main
 from tests.fix_broker import Client, StartBroker, batch, fetch_request
 from tests.fix_kafka import StartKafka
+from tests.judge.features import set_transaction_version
 from tests.judge.home import KAFKA_4
 from tests.judge.java import free_port, wait_until
 from tests.judge.kafka import KafkaBroker
@@ -133,6 +134,8 @@ def test_quotas_in_the_metadata_log_make_a_round_trip(version: str, tmp_path: Pa
     kstore, kafka = KstoreServer(data, port=port, overrides={"node.id": "1"}), KafkaBroker(version, data, port=port)
     for step, broker in enumerate((kstore, kafka, kstore)):
         with broker:
+            if step == 0 and version == "3.9.1":
+                set_transaction_version(port, 0)
             topic = new_topic(port)
             for earlier in range(3):
                 with Client(port, client_id=f"app {earlier}") as client:

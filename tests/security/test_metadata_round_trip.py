@@ -4,6 +4,7 @@ import pytest
 
 from kstore.cli.main import main
 from tests.fix_broker import Client
+from tests.judge.features import set_transaction_version
 from tests.judge.java import free_port
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
@@ -27,6 +28,8 @@ def test_acls_and_users_of_kafkas_tools_make_a_round_trip(tmp_path, tools_39):
     properties = tmp_path / "client.properties"
     for step, broker in enumerate((kstore, kafka, kstore), 1):
         with broker, Client(port) as admin:
+            if step == 1:
+                set_transaction_version(port, 0)  # Kafka 3.9 knows no higher one.
             assert {each.principal for each in stored_acls(admin)} == {
                 f"User:user{number}" for number in range(1, step)
             }
