@@ -202,7 +202,8 @@ def test_a_broker_whose_disk_is_full_goes_on_when_there_is_room_again(tmp_path: 
 # --- client/truncation_test.py ---
 
 
-def test_a_consumer_notices_that_the_tail_it_read_is_gone(cluster: Cluster) -> None:
+def test_a_consumer_notices_that_the_tail_it_read_is_gone(start_cluster: StartCluster) -> None:
+    cluster = start_cluster(overrides={"kstore.durable": "false"})  # The journal would restore the tail.
     cluster.create_topic(TOPIC, assignment=[[1]], configs={"min.insync.replicas": "1"})
     where = Where(cluster.bootstrap, TOPIC, 1)
     produce(where, [b"early %d" % number for number in range(50)])

@@ -125,7 +125,7 @@ class Machine:
                 in_child(self.check_readers)
         self.live(UNLIMITED, closes=True)
         for root in self.roots:
-            assert not list(root.glob(f"{JOURNAL_DIR}*"))
+            assert not (left := list(root.glob(f"{JOURNAL_DIR}*"))), f"a clean shutdown has left {left}"
         assert not (found := [each for each in kstore.verify(*self.roots) if each.is_damage]), found
         assert was_cut_in_replay
 

@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+from kstore.log.storage.directory import DAMAGED_SUFFIX
 from tests.chaos.preload import library
 from tests.durable.mutants import MUTANTS
 from tests.judge.home import REPOSITORY
@@ -31,4 +32,5 @@ def test_nothing_is_lost_and_no_alarm_is_raised(seed):
 @pytest.mark.parametrize("mutant", MUTANTS)
 def test_broken_rule_is_noticed(mutant):
     failed = next(done for seed in range(40) if (done := live(seed, mutant)).returncode)
-    assert any(words in failed.stderr for words in ("has lost", "is lost", "may be lost", "records again"))
+    signs = ("has lost", "is lost", "are lost", "may be lost", "records again", DAMAGED_SUFFIX)
+    assert any(sign in failed.stderr for sign in signs), failed.stderr

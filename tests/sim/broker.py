@@ -41,6 +41,8 @@ PROPERTIES = {
     "kstore.durable": "false",
     "log.segment.bytes": "4096",
     "log.retention.ms": "-1",
+    # A broker's clock may stay hours behind, and the simulated producers never give a refused batch up.
+    "log.message.timestamp.after.max.ms": str(2**63 - 1),
     "log.cleaner.enable": "false",
     "log.segment.delete.delay.ms": "2000",
     "offsets.topic.num.partitions": "1",

@@ -20,7 +20,7 @@ def test_records_of_a_failed_flush_reach_the_disk_at_the_next_start(tmp_path):
         for _ in range(300):  # uses all blocks of the journal, so that only records get errors
             with open(inner / "other", "wb") as other:
                 os.fsync(other.fileno())
-        log = kstore.Log.open(inner / "log", background=False)
+        log = kstore.Log.open(inner / "log", durable=False, background=False)
         log.append(values[0])
         log.flush()
         for value in values[1:-1]:
