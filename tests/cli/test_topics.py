@@ -154,7 +154,11 @@ def test_standalone_broker_needs_no_election(kstore: Kstore, bootstrap: str, top
     """test_cluster.py tests elections in a cluster."""
     kstore("topics", "create", topic, "--partitions", 2, "-b", bootstrap)
     described = ("topics", "describe", topic, "-b", bootstrap, "--json")
-    wait_until(lambda: len(kstore(*described).rows[0]["partitions"]) == 2, timeout=30, what="it has two partitions")
+    wait_until(
+        lambda: [len(row["partitions"]) for row in kstore(*described).rows] == [2],
+        timeout=30,
+        what="it has two partitions",
+    )
     for kind in ("preferred", "unclean"):
         ran = kstore("topics", "elect", kind, topic, "-b", bootstrap)
         assert (ran.status, ran.out) == (0, f"not needed {topic}-0\nnot needed {topic}-1\n")

@@ -181,7 +181,8 @@ def test_debezium_copies_a_table_exactly_once(brokers: list[Member], tmp_path: P
 
 
 def properties_of_the_manual(kafka: Member, brokers: list[Member]) -> dict[str, str]:
-    (text,) = re.findall(r"```properties\n(.*?)```", (REPOSITORY / "docs/migrate.md").read_text(), re.DOTALL)
+    manual = (REPOSITORY / "docs/migrate.md").read_text()
+    (text,) = re.findall(r"```properties\n(clusters=.*?)```", manual, re.DOTALL)
     found = dict(re.findall(r"^(\S+)=(.*)", text.replace("factor=3", f"factor={len(brokers)}"), re.MULTILINE))
     return found | {
         "kafka.bootstrap.servers": kafka.bootstrap,
