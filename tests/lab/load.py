@@ -63,7 +63,10 @@ acknowledged, followed, stored = History(), History(), History()
 common = {"bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": 200, "retry.backoff.max.ms": 200, "log_level": 2}
 # By default it waits 60 s for an answer of a silent machine, and then 30 s for a new connection.
 common |= {"socket.timeout.ms": 10_000, "socket.connection.setup.timeout.ms": 5000}
-producer = Producer(common | {"enable.idempotence": True, "linger.ms": 50})
+# If one Metadata response both drops a broker and names the successors of its leaders, librdkafka 2.16 can forget them.
+# It asks again only after a second. The age of its cache would shrink with the interval, so that keeps its default.
+frequent_metadata = {"topic.metadata.refresh.interval.ms": 200, "metadata.max.age.ms": 900_000}
+producer = Producer(common | frequent_metadata | {"enable.idempotence": True, "linger.ms": 50})
 no_rebootstrap = {"metadata.recovery.strategy": "none"}  # see tests/judge/librdkafka_settings.py
 member = Consumer(common | no_rebootstrap | {"group.id": topic, "auto.offset.reset": "earliest"})
 member.subscribe([topic])
