@@ -214,8 +214,8 @@ class LogManager(LogTable):
                 with isolated("%s: expiring producers", log.topic_partition):
                     log.remove_expired_producers(now_ms)
                     self._producer_agenda.postpone(log, log.producer_state.next_expiry_ms())
-        if self._is_due("retention", monotonic_ms) and not self._to_retain:
-            self._to_retain = deque(self._retention_agenda.due_logs(now_ms, monotonic_ms))
+        if self._is_due("retention", monotonic_ms):
+            self._queue_retention(self._retention_agenda.due_logs(now_ms, monotonic_ms))
         work += self.continue_retention(now_ms)
         if self._is_due("full_disk", monotonic_ms):
             work += self._free_space(now_ms)
@@ -248,7 +248,11 @@ class LogManager(LogTable):
         Such a round also rolls the idle segments that are due.
         """
         self._retention_rolls = True
-        self._to_retain = deque(dict.fromkeys([*self._to_retain, *filter(_may_have_old_data, logs)]))
+        self._queue_retention(filter(_may_have_old_data, logs))
+
+    def _queue_retention(self, logs: Iterable[PartitionLog]) -> None:
+        """Logs that are already waiting keep their places, so each one gets its turn."""
+        self._to_retain = deque(dict.fromkeys([*self._to_retain, *logs]))
 
     @property
     def has_pending_retention(self) -> bool:

@@ -462,6 +462,20 @@ def test_retention_renames_files_and_deletes_them_later(tmp_path: Path, managers
     assert not list((tmp_path / "topic-0").glob("*.deleted"))
 
 
+def test_retention_of_a_single_log_does_not_displace_the_round_that_is_due(
+    tmp_path: Path, managers: MakeManager
+) -> None:
+    """Tiered storage asks for that whenever it has released a segment."""
+    manager = managers(tmp_path, retention_check_ms=5 * MINUTE)
+    manager.run_due(NOW)
+    logs = [create(manager, number, segment_bytes=2 * SIZE, retention_bytes=2 * SIZE) for number in range(2)]
+    for log in logs:
+        fill(log, 6)
+    manager.begin_retention(logs[:1])
+    manager.run_due(NOW + 5 * MINUTE)
+    assert [log.log_start_offset for log in logs] == [4, 4]
+
+
 def test_damage_in_one_log_does_not_stop_retention(tmp_path: Path, managers: MakeManager) -> None:
     manager = managers(tmp_path)
     for number in range(2):
