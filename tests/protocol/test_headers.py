@@ -25,8 +25,8 @@ def judged_keys() -> list[int]:
     return [key for key in Api if kio_schemas(load_request_schema, key)]
 
 
-def test_kio_checks_every_header_except_those_of_removed_and_newest_apis() -> None:
-    assert set(Api) - set(judged_keys()) == {4, 5, 6, 7, 93, 94}
+def test_kio_checks_every_header_except_those_of_removed_apis() -> None:
+    assert set(Api) - set(judged_keys()) == {4, 5, 6, 7}
 
 
 @pytest.mark.parametrize("api_key", Api)

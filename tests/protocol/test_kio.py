@@ -53,8 +53,8 @@ def as_plain(value: Any) -> Any:
 
 
 def is_same_name(ours: str, theirs: str) -> bool:
-    """kio leaves `_ms` away, and writes `id_`."""
-    return ours in (theirs.rstrip("_"), theirs + "_ms")
+    """kio leaves `_ms` away, writes `id_`, and has a longer name for the generation of a commit."""
+    return ours in (theirs.rstrip("_"), theirs + "_ms", theirs.removesuffix("_or_member_epoch"))
 
 
 @pytest.mark.parametrize(("api_key", "version"), CASES)

@@ -35,7 +35,7 @@ def running(command: list[str], stdout: int | None = None) -> Iterator[subproces
 @pytest.fixture(scope="module")
 def provider(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     directory = str(tmp_path_factory.mktemp("provider"))
-    install = ["npm", "install", "--ignore-scripts", "--no-audit", "--prefix", directory, "oidc-provider@9.16.1"]
+    install = ["npm", "install", "--ignore-scripts", "--no-audit", "--prefix", directory, "oidc-provider@9.17.0"]
     subprocess.run(install, check=True)
     with running(["node", shutil.copy(HERE / "provider.mjs", directory), str(LIFETIME_S)], subprocess.PIPE) as node:
         assert node.stdout is not None
