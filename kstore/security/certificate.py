@@ -25,8 +25,8 @@ KEYWORDS = {
     "0.9.2342.19200300.100.1.1": "UID",
     "0.9.2342.19200300.100.1.25": "DC",
 }
-# UTF8String, PrintableString, T61String, IA5String, GeneralString, BMPString. Java 17 decodes all of them as UTF-8.
-STRING_TAGS = (0x0C, 0x13, 0x14, 0x16, 0x1B, 0x1E)
+# The tags of UTF8String, PrintableString, T61String, IA5String, GeneralString and BMPString, as Java 25 decodes them.
+ENCODINGS = {0x0C: "utf-8", 0x13: "latin-1", 0x14: "latin-1", 0x16: "latin-1", 0x1B: "latin-1", 0x1E: "utf-16-be"}
 SPECIAL = re.compile(r'[,=+<>#;"\\]|\A[ \r]+|(?<![ \r])[ \r]+\Z')
 
 
@@ -81,9 +81,9 @@ def _name(name: _Element) -> str:
 def _attribute(attribute: _Element) -> str:
     identifier, value = _elements(attribute.content)
     oid = _oid(identifier)
-    if oid not in KEYWORDS or value.tag not in STRING_TAGS:
+    if oid not in KEYWORDS or value.tag not in ENCODINGS:
         return f"{KEYWORDS.get(oid, oid)}=#{value.encoded.hex()}"
-    text = value.content.decode(errors="replace")
+    text = value.content.decode(ENCODINGS[value.tag], errors="replace")
     escaped = SPECIAL.sub(lambda found: "\\" + "\\".join(found[0]), text).replace("\0", "\\00")
     return f"{KEYWORDS[oid]}={escaped}"
 
