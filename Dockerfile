@@ -1,6 +1,6 @@
 # kstore with the paths, the user and the variables of the image apache/kafka (docs/broker/container.md).
 # BASE is a Debian with Python 3.11 or newer, in which the user id 1000 is free.
-ARG BASE=docker.io/library/python:3.13-slim
+ARG BASE=docker.io/library/python:3.14-slim
 
 FROM ${BASE} AS build
 ENV PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1

@@ -49,11 +49,11 @@ def common_flags() -> list[str]:
 
 def core_flags() -> list[str]:
     warnings = ["-Wall", "-Wextra", "-Wconversion", *(["-Werror"] if is_on("strict") else [])]
-    return ["-std=c11", "-fvisibility=hidden", *common_flags(), *warnings]
+    return ["-std=c23", "-fvisibility=hidden", *common_flags(), *warnings]
 
 
 def module_flags(is_gcc: bool) -> list[str]:
-    flags = common_flags()
+    flags = ["-std=gnu23", *common_flags()]  # Modules include the headers of the core.
     if sys.platform == "linux":
         flags.append("-fno-plt")  # Most of the time goes into short calls of libpython, which this makes direct.
     if is_gcc:

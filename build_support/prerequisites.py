@@ -21,11 +21,11 @@ INSTALLERS = ("Debian, Ubuntu:  apt-get install", "Fedora:          dnf install"
 
 
 def has_compiler() -> bool:
-    """Debian's gcc can be installed without the headers of the C library."""
+    """Debian's gcc can be installed without the headers of the C library, and Debian 12's does not know C23."""
     compiler = shlex.split(os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc")
     if not shutil.which(compiler[0]):
         return False
-    command = [*compiler, "-E", "-x", "c", "-"]
+    command = [*compiler, "-std=c23", "-E", "-x", "c", "-"]
     return subprocess.run(command, input=b"#include <stdio.h>\n", capture_output=True).returncode == 0
 
 
@@ -37,7 +37,8 @@ def missing_packages(needs_venv: bool) -> dict[str, tuple[str, str, str]]:
         missing[wanted] = ("python3.11 python3.11-dev python3.11-venv", "python3.11-devel", "python")
     if not has_compiler():
         compiler = os.environ.get("CC") or sysconfig.get_config_var("CC")
-        missing[f"a C compiler ({compiler}) with the C library's headers"] = ("build-essential", "gcc", "base-devel")
+        wanted = f"a compiler for C23, such as GCC 16, with the C library's headers (tried CC={compiler})"
+        missing[wanted] = ("build-essential", "gcc", "base-devel")
     header = Path(sysconfig.get_paths()["include"], "Python.h")
     if not header.exists():
         missing[f"Python's headers ({header})"] = ("python3-dev", "python3-devel", "python")

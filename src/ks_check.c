@@ -48,7 +48,7 @@ static inline int64_t count_record(struct ks_records_walk *walk, int64_t timesta
     }
     if (KS_UNLIKELY(size > walk->max_record_size))
         walk->max_record_size = size;
-    if (KS_UNLIKELY(walk->next_outline != NULL))
+    if (KS_UNLIKELY(walk->next_outline != nullptr))
         *walk->next_outline++ = (struct ks_record_outline){timestamp, size, key_size >= 0};
     walk->null_keys += key_size < 0;
     walk->previous_offset = offset_delta;
@@ -124,7 +124,7 @@ static int64_t skip(struct ks_records_walk *walk, const uint8_t **p, const uint8
     return KS_OK;
 }
 
-/* Reads the number that `state` waits for from [p, limit). The position behind it, or NULL: then it is
+/* Reads the number that `state` waits for from [p, limit). The position behind it, or nullptr: then it is
  * malformed when `fault` is set, else it goes on behind `limit`. */
 static const uint8_t *read_number(struct ks_records_walk *walk, const uint8_t *p, const uint8_t *limit) {
     const uint8_t *end = limit;
@@ -134,7 +134,7 @@ static const uint8_t *read_number(struct ks_records_walk *walk, const uint8_t *p
     if (walk->state != KS_AT_LENGTH && walk->left < limit - p)
         end = p + walk->left;
     if (walk->state == KS_AT_ATTRIBUTES) {
-        next = p < end ? p + 1 : NULL;
+        next = p < end ? p + 1 : nullptr;
     } else if (walk->state == KS_AT_TIMESTAMP) {
         longest = KS_VARINT64_MAX;
         next = ks_read_varint64(p, end, &number);
@@ -143,14 +143,14 @@ static const uint8_t *read_number(struct ks_records_walk *walk, const uint8_t *p
         next = ks_read_varint32(p, end, &narrow);
         number = narrow;
     }
-    if (next == NULL) {
+    if (next == nullptr) {
         if (limit - p >= longest || (walk->state != KS_AT_LENGTH && walk->left <= limit - p))
             (void)fail(walk, KS_RECORD_MALFORMED);
-        return NULL;
+        return nullptr;
     }
     if (walk->state != KS_AT_LENGTH)
         walk->left -= next - p;
-    return take(walk, number) == KS_OK ? next : NULL;
+    return take(walk, number) == KS_OK ? next : nullptr;
 }
 
 /* Goes on in the middle of a record, up to its end or the piece's. */
@@ -166,24 +166,24 @@ static int64_t go_on(struct ks_records_walk *walk, const uint8_t **position, con
                 int64_t more = KS_SPLIT_MAX - kept < limit - p ? KS_SPLIT_MAX - kept : limit - p;
                 memcpy(joined + kept, p, (size_t)more);
                 next = read_number(walk, joined, joined + kept + more);
-                if (next == NULL && walk->fault == KS_RECORD_FINE) {
+                if (next == nullptr && walk->fault == KS_RECORD_FINE) {
                     walk->split_size = (uint32_t)(kept + more);
                     p += more;
                     break;
                 }
                 walk->split_size = 0;
-                if (next != NULL)
+                if (next != nullptr)
                     next = p + (next - joined - kept);
             } else {
                 next = read_number(walk, p, limit);
-                if (next == NULL && walk->fault == KS_RECORD_FINE) {
+                if (next == nullptr && walk->fault == KS_RECORD_FINE) {
                     walk->split_size = (uint32_t)(limit - p);
                     memcpy(walk->split, p, walk->split_size);
                     p = limit;
                     break;
                 }
             }
-            if (next == NULL)
+            if (next == nullptr)
                 return KS_ERECORD;
             p = next;
         }
@@ -205,9 +205,9 @@ int64_t ks_records_feed(struct ks_records_walk *walk, const uint8_t *p, const ui
         if (walk->state == KS_AT_LENGTH && walk->split_size == 0) {
             int32_t size;
             const uint8_t *body = ks_read_varint32(p, limit, &size);
-            if (KS_LIKELY(body != NULL && size <= limit - body)) {
+            if (KS_LIKELY(body != nullptr && size <= limit - body)) {
                 p = ks_record_read(p, limit, &record);
-                if (KS_UNLIKELY(p == NULL))
+                if (KS_UNLIKELY(p == nullptr))
                     return fail(walk, KS_RECORD_MALFORMED);
                 if (KS_UNLIKELY(count_record(walk, record.timestamp_delta, record.offset_delta,
                                              record.key_size, size) != KS_OK))

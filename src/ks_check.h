@@ -61,8 +61,8 @@ struct ks_records_walk {
     int32_t index;           /* how many records are good; of the bad one when there is a fault */
     int32_t fault;
 
-    /* If it is not NULL, each record is written here, and the pointer advances. A piece of n bytes needs room
-     * for n / KS_SMALLEST_RECORD + 1 records. */
+    /* If it is not nullptr, each record is written here, and the pointer advances. A piece of n bytes needs
+     * room for n / KS_SMALLEST_RECORD + 1 records. */
     struct ks_record_outline *next_outline;
 
     /* A search: the first record from `sought_offset_delta` on that is not older than `sought_timestamp`. */

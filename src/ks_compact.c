@@ -6,8 +6,8 @@
 #include "ks_record.h"
 #include "ks_varint.h"
 
-_Static_assert(KS_RECORD_GROWTH == KS_VARINT64_MAX - 1 + KS_VARINT32_MAX - 1,
-               "a longer time, a longer length");
+static_assert(KS_RECORD_GROWTH == KS_VARINT64_MAX - 1 + KS_VARINT32_MAX - 1,
+              "a longer time, a longer length");
 
 static int32_t crc_of(const uint8_t *batch, int64_t size) {
     return (int32_t)ks_crc32c(0, batch + KS_BATCH_ATTRIBUTES, (size_t)size - KS_BATCH_ATTRIBUTES);
@@ -62,7 +62,7 @@ int64_t ks_rebuild_survey(const struct ks_compaction *c, struct ks_rebuild *batc
     struct ks_record record;
     for (; p < limit; batch->surveyed++) {
         p = ks_record_read(p, limit, &record);
-        if (p == NULL || batch->surveyed == count_of(batch->header))
+        if (p == nullptr || batch->surveyed == count_of(batch->header))
             return KS_ERECORD;
         if (is_removed(c, batch->surveyed))
             continue;
@@ -71,7 +71,7 @@ int64_t ks_rebuild_survey(const struct ks_compaction *c, struct ks_rebuild *batc
             batch->base_timestamp = timestamp;
         if (batch->kept == 0 || timestamp > batch->max_timestamp)
             batch->max_timestamp = timestamp;
-        bool is_tombstone = record.key != NULL && record.value == NULL;
+        bool is_tombstone = record.key != nullptr && record.value == nullptr;
         if (wants_horizon && (is_tombstone || ks_batch_has(batch->header, KS_CONTROL))) {
             batch->has_horizon = true;
             batch->base_timestamp = c->plan->rules.new_horizon;
@@ -86,7 +86,7 @@ uint8_t *ks_rebuild_copy(const struct ks_compaction *c, struct ks_rebuild *batch
     struct ks_record record;
     for (; p < limit; batch->copied++) {
         p = ks_record_read(p, limit, &record);
-        if (p == NULL || batch->copied == batch->surveyed)
+        if (p == nullptr || batch->copied == batch->surveyed)
             break; /* the survey has read the same records */
         if (is_removed(c, batch->copied))
             continue;

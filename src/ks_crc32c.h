@@ -6,7 +6,6 @@
 #ifndef KS_CRC32C_H
 #define KS_CRC32C_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,7 +2,6 @@
 #ifndef KS_FILE_H
 #define KS_FILE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

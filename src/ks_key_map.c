@@ -126,7 +126,7 @@ size_t ks_key_map_piece(const struct ks_key_map *map, uint32_t piece, uint32_t p
             break; /* probing has moved no key of the piece beyond a free slot */
         if (is_free(entry) || spread(entry->hash[KS_BY_PIECE], pieces) != piece)
             continue;
-        if (out != NULL)
+        if (out != nullptr)
             memcpy(out + count * sizeof *entry, entry, sizeof *entry);
         count++;
     }

@@ -44,7 +44,7 @@ bool ks_key_map_put(struct ks_key_map *map, struct ks_marks *marks, const struct
 /* Marks a record that is earlier than all in the map, if the map has its key. */
 void ks_key_map_look_up(const struct ks_key_map *map, struct ks_marks *marks, const struct ks_key *key);
 
-/* Copies one of `pieces` pieces of a map in the order KS_BY_PIECE, or only counts it if `out` is NULL.
+/* Copies one of `pieces` pieces of a map in the order KS_BY_PIECE, or only counts it if `out` is nullptr.
  * Returns the number of its keys. */
 size_t ks_key_map_piece(const struct ks_key_map *map, uint32_t piece, uint32_t pieces, uint8_t *out);
 

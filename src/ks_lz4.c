@@ -30,13 +30,13 @@ static struct block block_at(const uint8_t *p) {
     };
 }
 
-/* Returns the end of the block at `p`, or NULL if there is no valid one. */
+/* Returns the end of the block at `p`, or nullptr if there is no valid one. */
 static const uint8_t *find_block(const uint8_t *p, const uint8_t *limit, struct block *block) {
     if (limit - p < 4)
-        return NULL;
+        return nullptr;
     *block = block_at(p);
     if (block->size == 0 || block->size > KS_LZ4_BLOCK_SIZE || block->size > limit - block->data)
-        return NULL;
+        return nullptr;
     return block->data + block->size;
 }
 
@@ -50,12 +50,12 @@ static int decode_block(ks_lz4_decoder decode, const struct block *block, uint8_
 
 bool ks_lz4_open(struct ks_lz4_frame *frame, ks_lz4_decoder decode, const uint8_t *p, const uint8_t *limit) {
     struct block block;
-    if (decode == NULL || !starts_with(p, limit, HEADER, sizeof HEADER))
+    if (decode == nullptr || !starts_with(p, limit, HEADER, sizeof HEADER))
         return false;
     p += sizeof HEADER;
     *frame = (struct ks_lz4_frame){.decode = decode, .p = p, .limit = limit};
     for (; !starts_with(p, limit, END_MARK, sizeof END_MARK); frame->blocks_left++)
-        if ((p = find_block(p, limit, &block)) == NULL)
+        if ((p = find_block(p, limit, &block)) == nullptr)
             return false;
     return frame->blocks_left > 0;
 }
@@ -66,7 +66,7 @@ int64_t ks_lz4_read(struct ks_lz4_frame *frame, uint8_t *out, int64_t count) {
     for (int64_t number = 1; number <= count; number++) {
         struct block block;
         /* Another thread may have changed the buffer since ks_lz4_open. */
-        if ((p = find_block(p, frame->limit, &block)) == NULL)
+        if ((p = find_block(p, frame->limit, &block)) == nullptr)
             return 0;
         int size = decode_block(frame->decode, &block, out + total);
         if (size <= 0 || (size < KS_LZ4_BLOCK_SIZE && number < frame->blocks_left))
@@ -94,7 +94,7 @@ bool ks_lz4_feed(struct ks_lz4_frame *frame, struct ks_records_walk *walk, uint8
 
 const char *ks_lz4_java_fault(const uint8_t *p, const uint8_t *limit) {
     if (limit - p < KS_LZ4_HEADER_SIZE)
-        return NULL;
+        return nullptr;
     uint8_t flags = p[FLAGS_POSITION];
     if (flags & HAS_DICTIONARY_ID)
         return "a dictionary id";
@@ -109,5 +109,5 @@ const char *ks_lz4_java_fault(const uint8_t *p, const uint8_t *limit) {
             return "an empty block before its last data";
         position += 4 + (int64_t)block.size + (flags & HAS_BLOCK_CHECKSUMS ? CHECKSUM_BYTES : 0);
     }
-    return NULL;
+    return nullptr;
 }

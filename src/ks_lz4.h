@@ -10,8 +10,6 @@
 #ifndef KS_LZ4_H
 #define KS_LZ4_H
 
-#include <stdbool.h>
-
 #include "ks_check.h"
 
 enum { KS_LZ4_HEADER_SIZE = 7, KS_LZ4_BLOCK_SIZE = 64 * 1024 };
@@ -26,7 +24,7 @@ struct ks_lz4_frame {
     int64_t blocks_left;
 };
 
-/* False if `decode` is NULL, or if the header or the sizes of the blocks are not those of such a frame. */
+/* False if `decode` is nullptr, or if the header or the sizes of the blocks are not those of such a frame. */
 bool ks_lz4_open(struct ks_lz4_frame *frame, ks_lz4_decoder decode, const uint8_t *p, const uint8_t *limit);
 
 /* Decodes `count` of the remaining blocks into `out`, which has KS_LZ4_BLOCK_SIZE bytes for each. Returns the
@@ -38,7 +36,7 @@ int64_t ks_lz4_read(struct ks_lz4_frame *frame, uint8_t *out, int64_t count);
 bool ks_lz4_feed(struct ks_lz4_frame *frame, struct ks_records_walk *walk, uint8_t *buffer,
                  int64_t max_bytes);
 
-/* Why Java's decoder would lose records of a frame that the library reads, or NULL if it would not. It
+/* Why Java's decoder would lose records of a frame that the library reads, or nullptr if it would not. It
  * follows an older version of the format, and stops at the first block without content
  * (Lz4BlockInputStream.java). */
 const char *ks_lz4_java_fault(const uint8_t *p, const uint8_t *limit);

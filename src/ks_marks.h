@@ -7,8 +7,6 @@
 #ifndef KS_MARKS_H
 #define KS_MARKS_H
 
-#include <stdbool.h>
-
 #include "ks_base.h"
 
 struct ks_marks {

@@ -38,7 +38,7 @@ bool ks_is_header_owed(const struct ks_rules *rules, const uint8_t *header) {
         return true;
     const struct ks_last_batch *last =
         bsearch(header, rules->last, rules->last_count, sizeof *last, compare_with_last);
-    if (last == NULL)
+    if (last == nullptr)
         return false;
     if (last->last_offset >= 0)
         return ks_batch_last_offset(header) == last->last_offset;
@@ -55,7 +55,7 @@ static int compare_with_aborted(const void *header, const void *entry) {
     return (offset > aborted->last_offset) - (offset < aborted->first_offset);
 }
 
-/* The aborted transaction of a batch or marker, or NULL. */
+/* The aborted transaction of a batch or marker, or nullptr. */
 static struct ks_aborted *find_aborted(const struct ks_rules *rules, const uint8_t *header) {
     return bsearch(header, rules->aborted, rules->aborted_count, sizeof *rules->aborted,
                    compare_with_aborted);
@@ -123,7 +123,7 @@ static int64_t plan_control_record(struct ks_plan *plan, const uint8_t *header,
         return KS_OK;
     }
     struct ks_aborted *aborted = find_aborted(&plan->rules, header);
-    if (aborted != NULL && aborted->last_offset == plan->offset)
+    if (aborted != nullptr && aborted->last_offset == plan->offset)
         aborted->is_free = true;
     expire(plan, header);
     return KS_OK;
@@ -139,13 +139,13 @@ static int64_t plan_record(struct ks_plan *plan, const uint8_t *header, const st
         ks_mark(&plan->marks, plan->number);
         return KS_OK;
     }
-    if (record->key == NULL)
+    if (record->key == nullptr)
         return KS_OK;
     if (plan->only_looks_up)
         ks_key_map_look_up(&plan->map, &plan->marks, key);
     else if (!ks_key_map_put(&plan->map, &plan->marks, key))
         return KS_MAP_FULL;
-    if (record->value == NULL && !ks_is_marked(&plan->marks, plan->number) && expire(plan, header))
+    if (record->value == nullptr && !ks_is_marked(&plan->marks, plan->number) && expire(plan, header))
         plan->tally->expired_tombstone = plan->offset;
     return KS_OK;
 }
@@ -164,9 +164,9 @@ static int read_ahead(const struct ks_plan *plan, const uint8_t *p, const uint8_
     for (; p < limit && count < READ_AHEAD; count++) {
         struct ks_record *record = &next->records[count];
         p = ks_record_read(p, limit, record);
-        if (p == NULL || record->offset_delta < 0 || count == plan->unread)
+        if (p == nullptr || record->offset_delta < 0 || count == plan->unread)
             return KS_ERECORD;
-        if (record->key == NULL)
+        if (record->key == nullptr)
             continue;
         uint64_t number = plan->number + (uint64_t)count;
         next->keys[count] = ks_key_of(plan->secret, record->key, (size_t)record->key_size, number);
@@ -216,7 +216,7 @@ int64_t ks_plan_batch(struct ks_plan *plan, const uint8_t *header) {
     if (ks_batch_last_offset(header) >= plan->start_offset &&
         ks_load64(header + KS_BATCH_BASE_OFFSET) < plan->end_offset) {
         bool is_in_transaction = ks_batch_has(header, KS_TRANSACTIONAL) && !ks_batch_has(header, KS_CONTROL);
-        plan->is_aborted = is_in_transaction && find_aborted(&plan->rules, header) != NULL;
+        plan->is_aborted = is_in_transaction && find_aborted(&plan->rules, header) != nullptr;
         if (is_in_transaction && plan->is_first)
             set_open(plan, producer_of(header), true);
         if (count == 0 && !is_owed)

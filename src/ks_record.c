@@ -8,10 +8,10 @@
 static inline const uint8_t *read_sized(const uint8_t *p, const uint8_t *limit, int32_t least,
                                         const uint8_t **bytes, int32_t *size) {
     p = ks_read_varint32(p, limit, size);
-    if (KS_UNLIKELY(p == NULL || *size < least || *size > limit - p))
-        return NULL;
+    if (KS_UNLIKELY(p == nullptr || *size < least || *size > limit - p))
+        return nullptr;
     if (*size < 0) {
-        *bytes = NULL;
+        *bytes = nullptr;
         return p;
     }
     *bytes = p;
@@ -20,42 +20,42 @@ static inline const uint8_t *read_sized(const uint8_t *p, const uint8_t *limit, 
 
 const uint8_t *ks_record_read_header(const uint8_t *p, const uint8_t *limit, struct ks_header *header) {
     p = read_sized(p, limit, 0, &header->key, &header->key_size);
-    if (p == NULL)
-        return NULL;
+    if (p == nullptr)
+        return nullptr;
     return read_sized(p, limit, -1, &header->value, &header->value_size);
 }
 
 const uint8_t *ks_record_read(const uint8_t *p, const uint8_t *limit, struct ks_record *record) {
     int32_t body_size;
     p = ks_read_varint32(p, limit, &body_size);
-    if (KS_UNLIKELY(p == NULL || body_size < KS_SMALLEST_RECORD - 1 || body_size > limit - p))
-        return NULL;
+    if (KS_UNLIKELY(p == nullptr || body_size < KS_SMALLEST_RECORD - 1 || body_size > limit - p))
+        return nullptr;
     const uint8_t *end = p + body_size;
     p = ks_read_varint64(p + 1, end, &record->timestamp_delta);
-    if (KS_UNLIKELY(p == NULL))
-        return NULL;
+    if (KS_UNLIKELY(p == nullptr))
+        return nullptr;
     p = ks_read_varint32(p, end, &record->offset_delta);
-    if (KS_UNLIKELY(p == NULL))
-        return NULL;
+    if (KS_UNLIKELY(p == nullptr))
+        return nullptr;
     p = read_sized(p, end, -1, &record->key, &record->key_size);
-    if (KS_UNLIKELY(p == NULL))
-        return NULL;
+    if (KS_UNLIKELY(p == nullptr))
+        return nullptr;
     p = read_sized(p, end, -1, &record->value, &record->value_size);
-    if (KS_UNLIKELY(p == NULL))
-        return NULL;
+    if (KS_UNLIKELY(p == nullptr))
+        return nullptr;
     p = ks_read_varint32(p, end, &record->header_count);
     /* Each header takes two bytes at least, so a count beyond that is a bomb. */
-    if (KS_UNLIKELY(p == NULL || record->header_count < 0 || record->header_count > (end - p) / 2))
-        return NULL;
+    if (KS_UNLIKELY(p == nullptr || record->header_count < 0 || record->header_count > (end - p) / 2))
+        return nullptr;
     record->headers = p;
     record->end = end;
     for (int32_t i = 0; i < record->header_count; i++) {
         struct ks_header header;
         p = ks_record_read_header(p, end, &header);
-        if (p == NULL)
-            return NULL;
+        if (p == nullptr)
+            return nullptr;
     }
-    return p == end ? p : NULL;
+    return p == end ? p : nullptr;
 }
 
 int64_t ks_size_sized(int32_t size) {
@@ -99,7 +99,7 @@ const uint8_t *ks_records_whole(const uint8_t *p, const uint8_t *limit, int32_t 
     while (p < limit) {
         int32_t size;
         const uint8_t *body = ks_read_varint32(p, limit, &size);
-        if (body == NULL) {
+        if (body == nullptr) {
             *missing = limit - p < KS_VARINT32_MAX ? 1 : -1;
             break;
         }

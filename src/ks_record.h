@@ -14,7 +14,7 @@
 
 enum { KS_SMALLEST_RECORD = 7 };
 
-/* Points into the batch; key and value are NULL (with length -1) when they are null. */
+/* Points into the batch; key and value are nullptr (with length -1) when they are null. */
 struct ks_record {
     const uint8_t *key;
     const uint8_t *value;
@@ -34,7 +34,8 @@ struct ks_header {
     int32_t value_size;
 };
 
-/* Reads one record with all its header lengths checked. The next position, or NULL when it is malformed. */
+/* Reads one record with all its header lengths checked. The next position, or nullptr when it is malformed.
+ */
 const uint8_t *ks_record_read(const uint8_t *p, const uint8_t *limit, struct ks_record *record);
 
 /* Reads one header of a record that ks_record_read has accepted. */

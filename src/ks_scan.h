@@ -3,7 +3,6 @@
 #ifndef KS_SCAN_H
 #define KS_SCAN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -5,7 +5,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/socket.h>
@@ -17,7 +16,6 @@
 #ifndef KS_PORTABLE
 #define KS_PORTABLE 0
 #endif
-#define KS_UNUSED __attribute__((unused))
 
 #if !KS_PORTABLE
 

@@ -74,7 +74,7 @@ int64_t ks_missing_pages(int fd, int64_t position, int64_t size) {
 /* fstat(2) by its number: as a function it would tie a wheel to glibc 2.33. The kernel's struct is the
  * same on 64-bit systems. */
 int ks_file_status(int fd, struct stat *status) {
-    _Static_assert(sizeof(long) == 8, "the struct of a 32-bit kernel differs");
+    static_assert(sizeof(long) == 8, "the struct of a 32-bit kernel differs");
     return (int)syscall(SYS_fstat, fd, status);
 }
 

@@ -20,7 +20,7 @@ int64_t ks_file_open_cached(const char *path, int flags) {
     return fd < 0 ? -errno : fd;
 }
 
-int64_t ks_missing_pages(int fd KS_UNUSED, int64_t position KS_UNUSED, int64_t size KS_UNUSED) {
+int64_t ks_missing_pages(int, int64_t, int64_t) {
     return 0;
 }
 
@@ -45,8 +45,7 @@ ssize_t ks_read_cached(int fd, uint8_t *data, size_t size, int64_t position) {
     return pread(fd, data, size, position);
 }
 
-ssize_t ks_send_slice(int socket KS_UNUSED, int fd KS_UNUSED, int64_t position KS_UNUSED,
-                      size_t size KS_UNUSED) {
+ssize_t ks_send_slice(int, int, int64_t, size_t) {
     errno = ENOSYS;
     return -1;
 }
@@ -56,7 +55,7 @@ ssize_t ks_send_slice(int socket KS_UNUSED, int fd KS_UNUSED, int64_t position K
 static int sync_once(int fd) {
 #ifdef F_FULLFSYNC
     char path[PATH_MAX];
-    if (fcntl(fd, F_GETPATH, path) != 0 || strstr(path, "/kstore-memory-") == NULL) {
+    if (fcntl(fd, F_GETPATH, path) != 0 || strstr(path, "/kstore-memory-") == nullptr) {
         if (fcntl(fd, F_FULLFSYNC) == 0)
             return 0;
         if (errno != ENOTSUP && errno != ENOTTY && errno != EINVAL)
@@ -73,22 +72,21 @@ int64_t ks_file_sync(int fd) {
     return KS_OK;
 }
 
-int64_t ks_file_preallocate(int fd KS_UNUSED, int64_t size KS_UNUSED) {
+int64_t ks_file_preallocate(int, int64_t) {
     return KS_OK;
 }
 
 /* POSIX has no wait for a word that outlives a killed process, so the caller looks again after a short pause.
  */
-void ks_wait_while(int32_t *word KS_UNUSED, int32_t value KS_UNUSED, int64_t timeout_ns) {
+void ks_wait_while(int32_t *, int32_t, int64_t timeout_ns) {
     enum { PAUSE_NS = 100000 };
-    nanosleep(&(struct timespec){.tv_nsec = timeout_ns < PAUSE_NS ? timeout_ns : PAUSE_NS}, NULL);
+    nanosleep(&(struct timespec){.tv_nsec = timeout_ns < PAUSE_NS ? timeout_ns : PAUSE_NS}, nullptr);
 }
 
-void ks_wake_all(int32_t *word KS_UNUSED) {
+void ks_wake_all(int32_t *) {
 }
 
-int64_t ks_file_write_back(int fd KS_UNUSED, int64_t position KS_UNUSED, int64_t size KS_UNUSED,
-                           bool wait KS_UNUSED) {
+int64_t ks_file_write_back(int, int64_t, int64_t, bool) {
     return -ENOSYS;
 }
 

@@ -28,9 +28,9 @@ static int64_t smaller(int64_t one, int64_t other) {
 
 /* Faults in this mapping start no read-ahead, and do not count as uses of their pages. */
 static uint8_t *map(int fd, int64_t position, int64_t size) {
-    uint8_t *memory = mmap(NULL, (size_t)size, PROT_READ, MAP_SHARED, fd, position);
+    uint8_t *memory = mmap(nullptr, (size_t)size, PROT_READ, MAP_SHARED, fd, position);
     if (memory == MAP_FAILED)
-        return NULL;
+        return nullptr;
     (void)madvise(memory, (size_t)size, MADV_RANDOM);
     return memory;
 }
@@ -64,7 +64,7 @@ static void load_huge_page(int fd, int64_t position) {
         return;
     uint8_t *memory = map(own, position, KS_CHUNK_BYTES);
     close(own);
-    if (memory == NULL)
+    if (memory == nullptr)
         return;
     if (madvise(memory, KS_CHUNK_BYTES, MADV_HUGEPAGE) == 0)
         (void)touch(memory);
@@ -96,7 +96,7 @@ int64_t ks_load_pages(int fd, int64_t position, int64_t size) {
     position -= skipped;
     size += skipped;
     uint8_t *memory = map(fd, position, size);
-    if (memory == NULL)
+    if (memory == nullptr)
         return -errno;
     int64_t at = first_missing(memory, 0, size);
     /* With larger pages, a huge page is far larger than a chunk. */
@@ -118,7 +118,7 @@ int64_t ks_demote_pages(int fd, int64_t position, int64_t size) {
     if (size <= 0 || size > KS_CHUNK_BYTES)
         return -EINVAL;
     uint8_t *memory = map(fd, position, size);
-    if (memory == NULL)
+    if (memory == nullptr)
         return -errno;
     /* The advice applies only to pages that are mapped. */
     if (mincore(memory, (size_t)size, cached) == 0)
@@ -133,7 +133,7 @@ int64_t ks_demote_pages(int fd, int64_t position, int64_t size) {
 int64_t ks_find_cold_chunks(int fd, int64_t size, uint8_t *is_cold) {
     int64_t page = sysconf(_SC_PAGESIZE);
     uint8_t *memory = map(fd, 0, size);
-    if (memory == NULL)
+    if (memory == nullptr)
         return -errno;
     for (int64_t at = 0; at < size; at += KS_CHUNK_BYTES) {
         int64_t middle = at + smaller(KS_CHUNK_BYTES, size - at) / 2;
@@ -146,7 +146,7 @@ int64_t ks_find_cold_chunks(int fd, int64_t size, uint8_t *is_cold) {
 ssize_t ks_read_unlocked(int fd, uint8_t *data, size_t size, int64_t position) {
     /* A file on tmpfs or an overlay would otherwise need two calls for each read. The first call is tried
      * again now and then, because the descriptor may belong to another file by then. */
-    static _Thread_local int unsupported_fd, plain_reads;
+    static thread_local int unsupported_fd, plain_reads;
     if (fd == unsupported_fd && plain_reads > 0) {
         plain_reads--;
         return pread(fd, data, size, position);
@@ -171,7 +171,7 @@ ssize_t ks_read_unlocked(int fd, uint8_t *data, size_t size, int64_t position) {
 bool ks_has_cached_pages(int fd, int64_t chunk) {
     unsigned char cached[MAX_CHUNK_PAGES] = {0}, any = 0;
     uint8_t *memory = map(fd, chunk * KS_CHUNK_BYTES, KS_CHUNK_BYTES);
-    if (memory == NULL)
+    if (memory == nullptr)
         return true;
     any = mincore(memory, KS_CHUNK_BYTES, cached) != 0;
     for (size_t number = 0; number < sizeof cached; number++)
@@ -186,19 +186,19 @@ ssize_t ks_read_unlocked(int fd, uint8_t *data, size_t size, int64_t position) {
     return pread(fd, data, size, position);
 }
 
-bool ks_has_cached_pages(int fd KS_UNUSED, int64_t chunk KS_UNUSED) {
+bool ks_has_cached_pages(int, int64_t) {
     return false;
 }
 
-int64_t ks_load_pages(int fd KS_UNUSED, int64_t position KS_UNUSED, int64_t size KS_UNUSED) {
+int64_t ks_load_pages(int, int64_t, int64_t) {
     return -ENOSYS;
 }
 
-int64_t ks_demote_pages(int fd KS_UNUSED, int64_t position KS_UNUSED, int64_t size KS_UNUSED) {
+int64_t ks_demote_pages(int, int64_t, int64_t) {
     return -ENOSYS;
 }
 
-int64_t ks_find_cold_chunks(int fd KS_UNUSED, int64_t size KS_UNUSED, uint8_t *is_cold KS_UNUSED) {
+int64_t ks_find_cold_chunks(int, int64_t, uint8_t *) {
     return -ENOSYS;
 }
 

@@ -5,8 +5,6 @@
 #ifndef KS_TAIL_H
 #define KS_TAIL_H
 
-#include <stdbool.h>
-
 #include "ks_base.h"
 
 enum {

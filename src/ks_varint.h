@@ -1,7 +1,7 @@
 /* Zig-zag variable-length integers: seven bits a byte, lowest first, the top bit says that another byte
  * follows.
  *
- * Readers take (p, limit) and return the next position, or NULL when the integer passes `limit` or has not
+ * Readers take (p, limit) and return the next position, or nullptr when the integer passes `limit` or has not
  * ended after 5 (10) bytes. Bits above 32 (64) in the last byte are dropped, as ByteUtils.java does.
  */
 #ifndef KS_VARINT_H
@@ -34,7 +34,7 @@ static inline const uint8_t *ks_read_varint64(const uint8_t *p, const uint8_t *l
         }
         shift += 7;
     }
-    return NULL;
+    return nullptr;
 }
 
 static inline const uint8_t *ks_read_varint32(const uint8_t *p, const uint8_t *limit, int32_t *out) {
@@ -55,7 +55,7 @@ static inline const uint8_t *ks_read_varint32(const uint8_t *p, const uint8_t *l
         }
         shift += 7;
     }
-    return NULL;
+    return nullptr;
 }
 
 static inline size_t ks_size_varint64(int64_t value) {

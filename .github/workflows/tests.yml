@@ -14,19 +14,20 @@ concurrency:
 
 jobs:
   linux:
-    # The oldest supported Python is Debian's own, and runs all checks. The newest one runs `make test`.
+    # The Python of .python-version runs all checks. The oldest and the newest supported one run `make test`.
     strategy:
       fail-fast: false
       matrix:
         include:
-          - {image: "debian:12", command: .ci/run}
-          - {image: "python:3.15-bookworm", command: make test}
+          - {python: "3.14", command: .ci/run}
+          - {python: "3.11", command: make test}
+          - {python: "3.15", command: make test}
     runs-on: ubuntu-latest
     timeout-minutes: 90
     # The tests use Debian's packages. Some of them mount file systems on loop devices, or create networks.
     # The volume keeps their files off the container's overlay file system.
     container:
-      image: ${{ matrix.image }}
+      image: gcc:16
       options: --privileged --init --shm-size 2g
       volumes:
         - /dev:/dev
@@ -36,10 +37,16 @@ jobs:
         run: |
           chmod 1777 /tmp
           apt-get update
-          apt-get install --yes --no-install-recommends \
-            build-essential ca-certificates default-jdk-headless git maven python3-dev python3-venv
+          apt-get install --yes --no-install-recommends maven
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with:
+          python-version: ${{ matrix.python }}
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "25"
       - uses: actions/cache@v4
         with:
           path: .cache/kafka-*
@@ -59,5 +66,5 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
       - run: make test-preview

@@ -17,18 +17,19 @@ jobs:
         python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
     runs-on: ubuntu-latest
     timeout-minutes: 60
-    # On a newer Debian or Ubuntu, the modules could need a newer glibc than the wheels promise.
-    container: python:${{ matrix.python }}-bookworm
+    # It has a compiler for C23, and the oldest glibc that the wheels promise to work with.
+    container: quay.io/pypa/manylinux_2_28_x86_64
     steps:
+      - run: dirname "$(readlink -f "$(command -v python${{ matrix.python }})")" >> "$GITHUB_PATH"
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v5
-      - run: make wheels ONLY="--python /usr/local/bin/python3"
+      - run: make wheels ONLY="--python python3"
       - name: Check that the wheel has the version of the tag
         if: github.ref_type == 'tag'
         run: ls dist/kstore-"${GITHUB_REF_NAME#v}"-*.whl
       - name: Install the wheel, and write a record
         run: |
-          pip install dist/*_x86_64.whl
+          python3 -m pip install dist/*_x86_64.whl
           cd "$RUNNER_TEMP"
           python3 -c 'import kstore; log = kstore.Log.open("events"); assert log[log.append("a")].value == b"a"'
       - run: cp build/wheels/sdist/*.tar.gz dist

@@ -18,7 +18,7 @@ LINKER_FLAGS = {  # of each program in C
     "wire": [],
     "bare": ["-lssl", "-lcrypto", "-lpthread"],
 }
-FLAGS = ["-std=c11", "-D_GNU_SOURCE", "-O2", "-Wall", "-Wextra", "-Wconversion", "-Werror"]
+FLAGS = ["-std=c23", "-D_GNU_SOURCE", "-O2", "-Wall", "-Wextra", "-Wconversion", "-Werror"]
 # A run is disturbed if the host of the virtual machine took more than this part of its CPU time away.
 STOLEN_LIMIT = 0.01
 # Settings of librdkafka's producer.

@@ -15,7 +15,7 @@ AUTHORITIES = "/etc/ssl/certs/ca-certificates.crt"
 
 
 def import_base() -> None:
-    """Imports Debian 13 with Python 3.13, as in the default base, unless podman has it."""
+    """Imports Debian 13, as in the default base but with its own Python, unless podman has it."""
     if subprocess.run([*PODMAN, "image", "exists", BASE]).returncode == 0:
         return
     options = ["--variant=minbase", "--include=python3,python3-venv,ca-certificates", "--dpkgopt=force-unsafe-io"]

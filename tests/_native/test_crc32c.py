@@ -26,7 +26,7 @@ ffi.cdef(
 def library(tmp_path_factory: pytest.TempPathFactory) -> Any:
     """A library of its own, because the Cython modules hide the functions of the C core."""
     built = tmp_path_factory.mktemp("crc32c") / "crc32c.so"
-    subprocess.run(["cc", "-std=c11", "-O2", "-shared", "-fPIC", "-o", built, SOURCE], check=True)
+    subprocess.run(["cc", "-std=c23", "-O2", "-shared", "-fPIC", "-o", built, SOURCE], check=True)
     return ffi.dlopen(str(built))
 
 

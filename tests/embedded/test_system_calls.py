@@ -81,7 +81,7 @@ def member(library: Path) -> Iterator[Victim]:
 @pytest.fixture(scope="module")
 def library(tmp_path_factory: pytest.TempPathFactory) -> Path:
     library = tmp_path_factory.mktemp("library") / "failing_calls.so"
-    flags = ["-std=c11", "-Wall", "-Wextra", "-Werror", "-O1", "-shared", "-fPIC"]
+    flags = ["-std=c23", "-Wall", "-Wextra", "-Werror", "-O1", "-shared", "-fPIC"]
     subprocess.run(["cc", *flags, str(HERE / "failing_calls.c"), "-o", str(library), "-ldl"], check=True)
     return library
 

@@ -8,7 +8,7 @@ import pytest
 NATIVE = Path(__file__).parent / "native"
 ROOT = NATIVE.parents[2]
 TARGETS = sorted(path.stem for path in NATIVE.glob("*.c") if path.stem != "replay")
-FLAGS = ["-std=c11", "-D_GNU_SOURCE", "-O1", "-g", "-fsanitize=address,undefined", "-fno-sanitize-recover=undefined"]
+FLAGS = ["-std=c23", "-D_GNU_SOURCE", "-O1", "-g", "-fsanitize=address,undefined", "-fno-sanitize-recover=undefined"]
 
 
 @pytest.fixture(scope="module")

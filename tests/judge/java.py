@@ -131,7 +131,8 @@ def compiled_tool_server(version: str) -> Path:
         return classes
     staging = classes.with_name(f"{classes.name}.{os.getpid()}")
     jars = home.jar_directory(version)
-    command = ["javac", "-cp", f"{jars}/*", "-d", str(staging), *map(str, sources)]
+    # The lab's machines run these classes with Debian's Java.
+    command = ["javac", "--release", "17", "-cp", f"{jars}/*", "-d", str(staging), *map(str, sources)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=120)
     if done.returncode:
         raise JudgeError(f"javac: {done.stderr}")

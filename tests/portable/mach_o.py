@@ -73,7 +73,7 @@ def link_all(clone: Path, work: Path) -> list[str]:
     if "_epoll_create1" not in linker.link(control):
         return ["the linker accepts a function that macOS lacks"]
     core = {source: work / f"{source.stem}.o" for source in sorted(clone.glob("src/*.c"))}
-    strict = ["-std=c11", "-Wall", "-Wextra", "-Werror", "-c"]
+    strict = ["-std=c23", "-Wall", "-Wextra", "-Werror", "-c"]
     if errors := [error for source, output in core.items() if (error := linker.run(output, *strict, source))]:
         return errors
     intel = ["-target", "x86_64-macos", *strict]  # A universal Python builds for both.

@@ -37,7 +37,10 @@ PACKAGES: dict[str, Callable[[], bool]] = {
     "xfsprogs": lambda: shutil.which("mkfs.xfs") is not None,
 }
 # Only for `make fuzz`.
-CLANG: dict[str, Callable[[], bool]] = {"clang": lambda: shutil.which("clang") is not None}
+CLANG: dict[str, Callable[[], bool]] = {
+    "clang-22": lambda: shutil.which("clang-22") is not None,
+    "libclang-rt-22-dev": lambda: any(Path("/usr/lib/llvm-22").glob("lib/clang/22/lib/*/libclang_rt.fuzzer*")),
+}
 # Only for `make test-later`.
 FAKETIME: dict[str, Callable[[], bool]] = {"faketime": lambda: shutil.which("faketime") is not None}
 # Only for the model of a cloud volume.
@@ -54,19 +57,9 @@ PODMAN: dict[str, Callable[[], bool]] = {
     "iproute2": lambda: shutil.which("ip") is not None,
     "iptables": lambda: shutil.which("iptables") is not None,
 }
-JMX_VERSION = "0.20.0"
+JMX_VERSION = "1.0.1"
 JMX_ARTIFACT = f"io.prometheus.jmx:jmx_prometheus_javaagent:{JMX_VERSION}"
 JMX_EXPORTER = home.cache_directory() / f"jmx_prometheus_javaagent-{JMX_VERSION}.jar"
-
-
-def clang_runtime() -> dict[str, Callable[[], bool]]:
-    """The package with the libraries of libFuzzer and the sanitizers. Its name has clang's version."""
-    if shutil.which("clang") is None:
-        return {}
-    version = subprocess.run(["clang", "-dumpversion"], capture_output=True, text=True, check=True).stdout
-    asked = ["clang", "-print-runtime-dir"]
-    directory = Path(subprocess.run(asked, capture_output=True, text=True, check=True).stdout.strip())
-    return {f"libclang-rt-{version.split('.')[0]}-dev": lambda: any(directory.glob("libclang_rt.fuzzer*"))}
 
 
 def say(message: str) -> None:
@@ -173,7 +166,6 @@ def main(wanted: list[str]) -> int:
         install_packages(PACKAGES)
     if "clang" in wanted:
         install_packages(CLANG)
-        install_packages(clang_runtime())
     if "faketime" in wanted:
         install_packages(FAKETIME)
     if "fuse" in wanted:

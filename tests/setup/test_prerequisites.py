@@ -31,6 +31,14 @@ def test_one_message_names_all_missing_packages(monkeypatch, tmp_path):
     ]
 
 
+def test_compiler_without_c23_is_named(monkeypatch, tmp_path):
+    (old := tmp_path / "old-gcc").write_text('#!/bin/sh\ncase "$*" in *-std=c23*) exit 1;; esac\n')
+    old.chmod(0o755)
+    monkeypatch.setenv("CC", str(old))
+    with pytest.raises(SystemExit, match=r"C23, such as GCC 16.*old-gcc"):
+        prerequisites.check_packages(needs_venv=False)
+
+
 @pytest.mark.program("make")
 def test_busy_port_is_reported_before_the_build(tmp_path):
     shutil.copy(REPOSITORY / "Makefile", tmp_path)

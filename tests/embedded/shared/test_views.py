@@ -42,7 +42,7 @@ def writers(tmp_path_factory):
     library = tmp_path_factory.mktemp("library") / "stopping_calls.so"
     source = Path(__file__).with_name("stopping_calls.c")
     subprocess.run(
-        ["cc", "-std=c11", "-Wall", "-Werror", "-shared", "-fPIC", source, "-o", library, "-ldl"], check=True
+        ["cc", "-std=c23", "-Wall", "-Werror", "-shared", "-fPIC", source, "-o", library, "-ldl"], check=True
     )
     environment = os.environ | {"LD_PRELOAD": f"{os.environ.get('LD_PRELOAD', '')} {library}"}
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "bufsize": 1}

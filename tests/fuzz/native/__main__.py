@@ -17,7 +17,7 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 BUILD = ROOT / "build" / "fuzz"
 TARGETS = sorted(path.stem for path in HERE.glob("*.c") if path.stem != "replay")
-FLAGS = ["-std=c11", "-D_GNU_SOURCE", "-O1", "-g", "-Wall", "-Wextra", "-Wconversion", "-Werror"]
+FLAGS = ["-std=c23", "-D_GNU_SOURCE", "-O1", "-g", "-Wall", "-Wextra", "-Wconversion", "-Werror"]
 SANITIZERS = ["-fsanitize=fuzzer,address,undefined", "-fno-sanitize-recover=undefined"]
 OPTIONS = {"ASAN_OPTIONS": "quarantine_size_mb=16", "PATH": "/usr/bin:/bin"}
 MAX_LENGTH = 1024
@@ -27,7 +27,7 @@ def build(target: str) -> Path:
     program = BUILD / target
     sources = [HERE / f"{target}.c", *sorted((ROOT / "src").glob("*.c"))]
     subprocess.run(
-        ["clang", *FLAGS, *SANITIZERS, f"-I{ROOT / 'src'}", *map(str, sources), "-o", str(program)], check=True
+        ["clang-22", *FLAGS, *SANITIZERS, f"-I{ROOT / 'src'}", *map(str, sources), "-o", str(program)], check=True
     )
     return program
 

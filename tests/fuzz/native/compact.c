@@ -131,7 +131,7 @@ static int64_t copy(struct ks_compaction *c, const uint8_t *p, const uint8_t *li
     int64_t status;
     do {
         c->out = realloc(c->out, c->out_room += 50 + c->out_room / 4);
-        PROMISE(c->out != NULL);
+        PROMISE(c->out != nullptr);
     } while ((status = ks_compact_batches(c, &p, limit)) == KS_OUTPUT_FULL);
     return status;
 }
@@ -143,7 +143,7 @@ static void compare(const struct ks_compaction *c, const struct fact *facts, siz
         const uint8_t *header = p, *end = p + ks_batch_size(p, limit - p);
         struct ks_record record;
         for (p += KS_BATCH_HEADER_SIZE; p < end; p = record.end) {
-            PROMISE(ks_record_read(p, end, &record) != NULL);
+            PROMISE(ks_record_read(p, end, &record) != nullptr);
             is_kept[ks_load64(header) + record.offset_delta] = true;
         }
     }
@@ -172,7 +172,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     for (size_t i = count, place = 0; i < pairs; i++)
         built[(place += data[4 + 2 * i]) % log_size] ^= data[5 + 2 * i];
     uint8_t *log = malloc(log_size);
-    PROMISE(log != NULL);
+    PROMISE(log != nullptr);
     memcpy(log, built, log_size);
     seal(log, log + log_size);
 

@@ -39,7 +39,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     for (size_t come = 0; pieces.status == KS_ETRUNCATED && come < size;) {
         come = size - come < piece ? size : come + piece;
         uint8_t *copy = malloc(come); /* what has not come yet may not be read */
-        PROMISE(copy != NULL);
+        PROMISE(copy != nullptr);
         memcpy(copy, stream, come);
         take(&pieces, copy, come, max);
         free(copy);

@@ -13,7 +13,7 @@ static int64_t check(struct ks_records_walk *walk, const struct ks_records_promi
                      const uint8_t *limit, size_t piece) {
     ks_records_start(walk, promise);
     uint8_t *room = malloc(piece); /* each piece ends where it does: nothing behind it may be read */
-    PROMISE(room != NULL);
+    PROMISE(room != nullptr);
     uint8_t *end = room + piece;
     int64_t status = 0;
     while (p < limit && status >= 0) {
@@ -26,21 +26,21 @@ static int64_t check(struct ks_records_walk *walk, const struct ks_records_promi
     return status < 0 ? status : ks_records_finish(walk);
 }
 
-/* Reads a record and writes it again. The next position, or NULL. */
+/* Reads a record and writes it again. The next position, or nullptr. */
 static const uint8_t *read_and_write(const uint8_t *p, const uint8_t *limit) {
     struct ks_record record;
     const uint8_t *end = ks_record_read(p, limit, &record);
-    if (end == NULL)
-        return NULL;
+    if (end == nullptr)
+        return nullptr;
     PROMISE(end > p && end <= limit);
-    PROMISE((record.key == NULL) == (record.key_size < 0));
-    PROMISE((record.value == NULL) == (record.value_size < 0));
+    PROMISE((record.key == nullptr) == (record.key_size < 0));
+    PROMISE((record.value == nullptr) == (record.value_size < 0));
     int64_t headers_size = end - record.headers;
     const uint8_t *header_at = record.headers;
     for (int32_t i = 0; i < record.header_count; i++) {
         struct ks_header header;
         header_at = ks_record_read_header(header_at, end, &header);
-        PROMISE(header_at != NULL);
+        PROMISE(header_at != nullptr);
         PROMISE(header.key_size >= 0);
     }
     PROMISE(header_at == end);
@@ -49,7 +49,7 @@ static const uint8_t *read_and_write(const uint8_t *p, const uint8_t *limit) {
                                        record.value_size, record.header_count, headers_size);
     PROMISE(body >= 0 && body <= end - p); /* the input may have written its numbers longer than needed */
     uint8_t *copy = malloc((size_t)body + 5);
-    PROMISE(copy != NULL);
+    PROMISE(copy != nullptr);
     uint8_t *copy_end =
         ks_record_write(copy, (int32_t)(body + headers_size), record.timestamp_delta, record.offset_delta,
                         record.key, record.key_size, record.value, record.value_size, record.header_count);
@@ -84,7 +84,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     int32_t count = 0;
     while (p < limit) {
         const uint8_t *next = read_and_write(p, limit);
-        if (next == NULL)
+        if (next == nullptr)
             break;
         p = next;
         count++;

@@ -4,13 +4,13 @@
 
 static void replay(const char *name) {
     FILE *file = fopen(name, "rb");
-    PROMISE(file != NULL);
+    PROMISE(file != nullptr);
     PROMISE(fseek(file, 0, SEEK_END) == 0);
     long size = ftell(file);
     PROMISE(size >= 0);
     rewind(file);
     uint8_t *data = malloc((size_t)size);
-    PROMISE(data != NULL || size == 0);
+    PROMISE(data != nullptr || size == 0);
     PROMISE(fread(data, 1, (size_t)size, file) == (size_t)size);
     fclose(file);
     LLVMFuzzerTestOneInput(data, (size_t)size);

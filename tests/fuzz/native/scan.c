@@ -43,7 +43,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     const uint8_t *chunk = data + 1;
     size -= 1;
     struct ks_extent *extents = malloc(room * sizeof *extents);
-    PROMISE(extents != NULL || room == 0);
+    PROMISE(extents != nullptr || room == 0);
     struct ks_scan_result result;
     ks_scan(chunk, chunk + size, extents, room, &result);
     PROMISE(result.count <= room && result.consumed <= size);
