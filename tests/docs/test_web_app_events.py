@@ -41,6 +41,8 @@ class Site(ExitStack):
     def deploy(self, options=""):
         """Returns the processes of a version, which end with that stack."""
         source = (ROOT / "examples/web_app.py").read_text().replace("shared=True", "shared=True" + options)
+        # gunicorn's workers need it for their random seed, and the service may have no right to read Python's files.
+        source += "import hashlib\n"
         (script := self.directory / f"app{next(self.numbers)}.py").write_text(source)
         version, environment = self.enter_context(ExitStack()), {"JOBS_DIR": str(self.jobs)}
         with self.mails.open("a") as mails, self.messages.open("a") as messages:
