@@ -71,7 +71,7 @@ def _verify_signature(token: bytes, header: Mapping[str, object], keys: Sequence
     named = [key for key in keys if key_id in (None, key.key_id)]
     for key in [each for each in named if algorithm in each.algorithms][:MAX_TRIED_KEYS]:
         with suppress(jwt.PyJWTError):
-            jwt.api_jws.decode(token, key.public_key, key.algorithms)
+            jwt.api_jws.decode(token, jwt.Key.load(key.public_key, algorithm), [algorithm])
             return
     if key_id is None or not named:
         raise UnknownKeyError(f"its key is unknown, kid={key_id!r:.100}")

@@ -94,7 +94,7 @@ class TokenIssuer:
         usual = {"iss": self.url, "aud": AUDIENCE, "sub": subject, "iat": int(now_s), "exp": expiry_s}
         payload = {name: value for name, value in (usual | self.claims | claims).items() if value is not None}
         key = self._keys[-1]
-        return jwt.encode(payload, key.private_key, ALGORITHM, {"kid": key.key_id})
+        return jwt.encode(payload, jwt.Key.load(key.private_key, ALGORITHM), ALGORITHM, {"kid": key.key_id})
 
     def rotate_key(self, *, keep_old: bool = True) -> None:
         """Signs all later tokens with a new key. With `keep_old=False`, the issuer stops publishing the old keys."""
