@@ -9,7 +9,8 @@ from pathlib import Path
 
 from benchmarks.side_by_side.brokers import Broker
 
-SYS_PIDFD_GETFD = 438
+# Python has no function for the second, and conda's builds lack the first too.
+SYS_PIDFD_OPEN, SYS_PIDFD_GETFD = 434, 438
 MAX_NAME_BYTES = 16
 
 
@@ -27,7 +28,8 @@ def congestion_control(broker: Broker, name: str) -> Iterator[None]:
 
 def listener_of(broker: Broker) -> socket.socket:
     """A duplicate of the socket on which the broker accepts the clients of the benchmarks."""
-    process = os.pidfd_open(broker.pid)
+    if (process := ctypes.CDLL(None).syscall(SYS_PIDFD_OPEN, broker.pid, 0)) < 0:
+        raise RuntimeError(f"the process of {broker.name} is not accessible")
     try:
         for link in Path(f"/proc/{broker.pid}/fd").iterdir():
             with suppress(FileNotFoundError):  # The broker has closed it meanwhile.
