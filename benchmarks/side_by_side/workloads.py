@@ -17,6 +17,7 @@ from benchmarks.runner import KSTORE, WarmUp, run_pairs
 from benchmarks.side_by_side.brokers import Broker, produce_error_position, produce_frame, topic, warm_up_seconds
 from benchmarks.side_by_side.congestion import congestion_control
 from benchmarks.side_by_side.load import BATCH_1M, COMMON, Run, RunOnce, latency_figures, load, settle_disk, undisturbed
+from benchmarks.side_by_side.machine import kept_in_cache
 from benchmarks.side_by_side.sendfile import sendfile_cpu
 from benchmarks.side_by_side.setup import Setup
 from benchmarks.side_by_side.wire import Request, WireLoad, connect
@@ -70,10 +71,12 @@ def records_in(broker: Broker, topic_name: str, partitions: int) -> int:
 @contextmanager
 def fetch(broker: Broker, scale: Scale, control: str = "bbr", *, is_cold: bool = False) -> Iterator[RunOnce]:
     """Reads a topic again and again, and sends its segments by `sendfile` as often."""
-    with topic(broker, "fetched") as where, congestion_control(broker, control):
+    with topic(broker, "fetched") as where, congestion_control(broker, control), ExitStack() as stack:
         load("produce", broker, topic=where, records=scale.fetch_records, size=1000, **COMMON, **BATCH_1M)
-        settle_disk(SETTLE_S)
         files = sorted((broker.log_directory / f"{where}-0").glob("*.log"))
+        if not is_cold:
+            stack.enter_context(kept_in_cache(files))
+        settle_disk(SETTLE_S)
 
         def evict() -> None:
             for path in files if is_cold else ():
