@@ -1,5 +1,5 @@
 # kstore with the paths, the user and the variables of the image apache/kafka (docs/broker/container.md).
-# BASE is a Debian with Python 3.11 or newer, in which the user id 1000 is free.
+# BASE is a Debian 13 or newer with Python 3.11 or newer, in which the user id 1000 is free.
 ARG BASE=docker.io/library/python:3.14-slim
 
 FROM ${BASE} AS build

@@ -37,7 +37,8 @@ def missing_packages(needs_venv: bool) -> dict[str, tuple[str, str, str]]:
         missing[wanted] = ("python3.11 python3.11-dev python3.11-venv", "python3.11-devel", "python")
     if not has_compiler():
         compiler = os.environ.get("CC") or sysconfig.get_config_var("CC")
-        wanted = f"a compiler for C23, such as GCC 16, with the C library's headers (tried CC={compiler})"
+        wanted = f"a compiler for C23, such as GCC 16, with the C library's headers (tried CC={compiler})."
+        wanted += " Debian 12's GCC is too old, so name another compiler in CC there"
         missing[wanted] = ("build-essential", "gcc", "base-devel")
     header = Path(sysconfig.get_paths()["include"], "Python.h")
     if not header.exists():
