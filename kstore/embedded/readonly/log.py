@@ -303,9 +303,11 @@ class LogInFiles(QueueSource, Closable):
         return max(end_offset, clean_offset), locks
 
     def _lock_jobs_from(self, offset: int) -> object:
-        with suppress(OSError):  # The queue then raises an error if compaction passes it.
-            return ByteLocks(self._root, tuple(byte_of(self._topic_partition, kind, offset) for kind in (END, CLEAN)))
-        return None
+        name = self._topic_partition
+        try:
+            return ByteLocks(self._root, (byte_of(name, END, offset), byte_of(name, CLEAN, offset)))
+        except OSError:
+            return None  # The queue then raises an error if compaction passes it.
 
     # --- content ---
 

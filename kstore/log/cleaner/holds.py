@@ -17,6 +17,7 @@ the same locks.
 import logging
 import os
 from errno import EMFILE, ENFILE, ENOMEM
+from functools import lru_cache
 from typing import NamedTuple
 from weakref import ref
 from zlib import crc32
@@ -109,8 +110,12 @@ class Holds:
 
 def byte_of(topic_partition: TopicPartition, kind: int, offset: int) -> int:
     """The byte of the log directory that a read-only reader locks."""
-    slot = crc32(str(topic_partition).encode()) % HASHES
-    return (2 * slot + kind) * OFFSETS + min(offset, OFFSETS - 1)
+    return (2 * _hash_of(topic_partition) + kind) * OFFSETS + min(offset, OFFSETS - 1)
+
+
+@lru_cache  # A queue whose worker keeps up moves its locks after each job.
+def _hash_of(topic_partition: TopicPartition) -> int:
+    return crc32(str(topic_partition).encode()) % HASHES
 
 
 def _locked_limits(log: PartitionLog) -> Limits:
