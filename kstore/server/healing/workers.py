@@ -52,10 +52,11 @@ class Workers:
         """Even a cancelled caller waits for the thread, because it uses the files."""
         future = self._context.loop.run_in_executor(self._threads, function, *arguments)
         try:
-            return await asyncio.shield(future)
+            await asyncio.wait([future])  # Since Python 3.14, `shield` would log the OutdatedError of a stop.
         except asyncio.CancelledError:
             await asyncio.gather(future, return_exceptions=True)
             raise
+        return future.result()
 
     async def stop(self) -> None:
         self._stopped.set()
