@@ -11,7 +11,9 @@ import kstore
 from benchmarks.cloud_volume.volume import cloud_volume, run
 from kstore.cli.main import main
 from kstore.cluster.image import ClusterImage, PartitionImage, TopicImage
+from kstore.cluster.metadata_log.metadata_log import MetadataLog
 from kstore.log.dirs import directory_sync
+from kstore.log.file_table import HIGH_WATERMARK_CHECKPOINT, JOURNAL_DIR
 from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.server.backends.kraft.replicas import stray_check_at_start
 from kstore.server.replication import replica_directories
@@ -122,6 +124,40 @@ def test_log_of_a_deleted_topic_is_deleted_only_after_a_crash(tmp_path, caplog, 
         (data / ".kafka_cleanshutdown").unlink()
     with opener(data):
         assert [each.name.rpartition("-")[2] for each in data.glob("t-0*")] == [suffix]
+
+
+@pytest.mark.parametrize("opener", [kstore.Broker, kstore.LogStore.open])
+def test_topic_that_is_created_again_right_before_a_kill_is_not_lost(tmp_path, monkeypatch, caplog, opener):
+    data, killed, append = tmp_path / "data", tmp_path / "killed", MetadataLog.append
+
+    def append_and_copy(*arguments, **options):
+        written = append(*arguments, **options)
+        if not killed.exists():
+            shutil.copytree(data, killed, ignore=shutil.ignore_patterns(JOURNAL_DIR))
+        return written
+
+    with kstore.Broker(data) as broker:
+        broker.log("t").append("old")
+    with opener(data, clock=kstore.ManualClock()) as store:
+        store.delete("t")
+        with monkeypatch.context() as patch:
+            patch.setattr(MetadataLog, "append", append_and_copy)
+            store.create("t")
+    with opener(killed) as store:
+        assert list(store.topics) == ["t"]
+        assert store.log("t").append("new") == 0
+    assert "offline" not in caplog.text
+
+
+def test_checkpoints_of_a_deleted_topic_are_gone_before_the_controller_gets_its_response(monkeypatch):
+    synced = []
+    monkeypatch.setattr(directory_sync, "fsync_directory", synced.append)
+    with EphemeralCluster(1, config=DURABLE) as cluster:
+        cluster.create_topic("t")
+        checkpoint = Path(synced[0], HIGH_WATERMARK_CHECKPOINT)
+        wait_until(lambda: checkpoint.exists() and "t 0 0" in checkpoint.read_text(), timeout=30, what="a checkpoint")
+        topics(cluster.bootstrap_servers.rpartition(":")[2], "delete t")
+        assert "t 0 0" not in checkpoint.read_text()
 
 
 @pytest.mark.parametrize("records", [0, 1])

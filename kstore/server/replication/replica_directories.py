@@ -2,7 +2,11 @@
 
 import asyncio
 import logging
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
+
+from kstore.log.dirs.background_work import Work
+from kstore.model import TopicPartition
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
@@ -13,13 +17,23 @@ log = logging.getLogger(__name__)
 MAX_WAIT_S = 3.0
 
 
-async def sync_replica_directories(context: "CoreContext") -> None:
-    """Syncs each log directory in which a replica was created or deleted since the last call."""
+async def sync_replica_directories(context: "CoreContext", deleted: Iterable[TopicPartition] = ()) -> None:
+    """Syncs each log directory in which a replica was created or deleted since the last call.
+
+    It also removes the checkpoints of the `deleted` partitions, whose names a new topic may get afterwards. After a
+    crash, a partition that has a checkpoint and no directory would count as lost.
+    """
     if not context.config.is_durable:
         return
+    logs = context.replicas.logs
+    pieces: dict[str, list[Work]] = {}
+    for removal in logs.prepare_creation(deleted):
+        pieces.setdefault(removal.log_dir.path, []).append(removal)
+    for sync in logs.begin_directory_syncs():
+        pieces.setdefault(sync.log_dir.path, []).append(sync)
     syncs = {
-        context.start_task(context.disk_threads.run_in_order([work], context.clock)): work.log_dir.path
-        for work in context.replicas.logs.begin_directory_syncs()
+        context.start_task(context.disk_threads.run_in_order(work, context.clock)): path
+        for path, work in pieces.items()
     }
     if syncs:
         _, running = await asyncio.wait(syncs, timeout=MAX_WAIT_S)

@@ -23,8 +23,9 @@ from kstore.cluster.topic_changes import (
     rewritten_configs,
 )
 from kstore.errors import KafkaError, KafkaStorageError
+from kstore.log.dirs.background_work import CheckpointWork
 from kstore.model import TopicPartition
-from kstore.protocol.messages.metadata_records import RemoveTopicRecord
+from kstore.protocol.messages.metadata_records import PartitionRecord, RemoveTopicRecord, TopicRecord
 from kstore.protocol.schema import Message
 from kstore.replica.manager import ReplicaManager
 from kstore.replica.partition import Partition
@@ -36,12 +37,6 @@ from kstore.server.time_slices import TimeSlices
 from kstore.server.waiting.effects import Effects
 
 log = logging.getLogger(__name__)
-
-
-def _new_partitions(before: ClusterImage, after: ClusterImage) -> Iterator[TopicPartition]:
-    for name in changed_keys(before.topics, after.topics):
-        if name in after.topics:
-            yield from (TopicPartition(name, index) for index in after.topics[name].partitions)
 
 
 class Topics(Catalog):
@@ -204,9 +199,25 @@ class Topics(Catalog):
             raise KafkaStorageError(f"{key.topic} is not deleted, because {self._replicas.missing_error(*key)}")
         return records
 
+    def _checkpoint_cleanup(self, records: Sequence[Message]) -> list[CheckpointWork]:
+        """Work that removes the checkpoints of deleted partitions whose names these records use again.
+
+        It has to end before the records are appended. After a crash, a new partition that has a checkpoint and no
+        directory yet would count as lost.
+        """
+        new_names = {each.topic_id: each.name for each in records if isinstance(each, TopicRecord)}
+        return self._replicas.logs.prepare_creation(
+            TopicPartition(new_names.get(each.topic_id) or self.image.topic_names[each.topic_id], each.partition_id)
+            for each in records
+            if isinstance(each, PartitionRecord)
+        )
+
     def _write_now(self, decide: Decision) -> None:
         records = self._decide(decide)
         if records:
+            for work in self._checkpoint_cleanup(records):
+                work.run()
+                work.complete(self._clock.now_ms())
             written = self.metadata.append(records, now_ms=self._clock.now_ms())
             written.run()
             self.metadata.complete(written, now_ms=self._clock.now_ms())
@@ -216,6 +227,9 @@ class Topics(Catalog):
         if not records:
             return
         loop = asyncio.get_running_loop()
+        for work in self._checkpoint_cleanup(records):
+            await loop.run_in_executor(None, work.run)
+            work.complete(self._clock.now_ms())
         preparation = self.metadata.begin_preparation()
         if preparation is not None:
             await loop.run_in_executor(None, preparation.run)
@@ -223,11 +237,6 @@ class Topics(Catalog):
         if (cold_ends := self.metadata.find_cold_ends()) is not None:
             await loop.run_in_executor(None, cold_ends.warm_end)
         written = self.metadata.append(records, now_ms=self._clock.now_ms())
-        # The logs of new partitions are created afterwards, and must find no checkpoints of deleted ones.
-        cleanup = self._replicas.logs.prepare_creation(_new_partitions(self.metadata.image, written.image))
-        for work in cleanup:
-            await loop.run_in_executor(None, work.run)
-            work.complete(self._clock.now_ms())
         await loop.run_in_executor(None, written.run)
         self.metadata.complete(written, now_ms=self._clock.now_ms())
 

@@ -36,7 +36,7 @@ def handle(context: Context, request: Request) -> object:
 
 async def answer(context: Context, asked: StopReplicaRequest) -> StopReplicaResponse:
     handler = member_of(context).controller_request_handler
-    errors = []
+    errors, deleted = [], []
     slices = TimeSlices()
     try:
         handler.check_sender(asked)
@@ -45,6 +45,8 @@ async def answer(context: Context, asked: StopReplicaRequest) -> StopReplicaResp
                 if await slices.give_way():
                     handler.check_sender(asked)  # A new controller may have spoken meanwhile (rule stale-requests).
                 key = TopicPartition(topic.topic_name, state.partition_index)
+                if state.delete_partition and state.leader_epoch == EPOCH_DURING_DELETE:
+                    deleted.append(key)
                 errors.append(
                     StopReplicaResponse.StopReplicaPartitionError(
                         topic_name=key.topic, partition_index=key.partition, error_code=stop(context, key, state)
@@ -53,7 +55,7 @@ async def answer(context: Context, asked: StopReplicaRequest) -> StopReplicaResp
     except (StaleControllerEpochError, StaleBrokerEpochError) as error:
         return StopReplicaResponse(error_code=error.code)
     context.effects.end_turn()
-    await sync_replica_directories(context)
+    await sync_replica_directories(context, deleted)
     return StopReplicaResponse(partition_errors=errors)
 
 
