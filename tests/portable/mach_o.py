@@ -62,7 +62,7 @@ class Linker:
 
     def link(self, module: Path, *core: Path) -> str:
         name = f"{module.parent.name}_{module.stem}.dylib"
-        return self.run(self._work / name, "-shared", module, *core, self._python)
+        return self.run(self._work / name, "-std=gnu23", "-shared", module, *core, self._python)
 
 
 def link_all(clone: Path, work: Path) -> list[str]:
