@@ -28,6 +28,8 @@ MAX_MB = 144
 MAX_STALLED_MB = 176
 # A MemoryBIO keeps the room for the largest record that it has held.
 KEPT_RECORD_MB = 0.022
+# A session takes 11 KB more in OpenSSL 3.6 than in 3.0, mostly for the post-quantum key that 3.5 has added.
+LARGER_SESSION_MB = 0.012 if ssl.OPENSSL_VERSION_INFO >= (3, 5) else 0
 Ports = dict[str, int]
 
 
@@ -65,7 +67,7 @@ def test_idle_connections_fit(server: Target, ports: Ports, pki: Pki, listener: 
             if size:
                 assert (client.fetch("t", number // 2) if number % 2 else client.produce("t", records)).error_code == 0
         assert server.open_files() > CROWD
-        assert peak_mb(server) < MAX_MB + (CROWD * KEPT_RECORD_MB if size else 0)
+        assert peak_mb(server) < MAX_MB + CROWD * (LARGER_SESSION_MB + (KEPT_RECORD_MB if size else 0))
 
 
 def test_unfinished_logins_over_tls_are_bounded(server: Target, ports: Ports, pki: Pki) -> None:
