@@ -4,8 +4,9 @@
 """
 
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
@@ -48,7 +49,7 @@ class Meter:
 class Result(NamedTuple):
     producer_mb_per_second: float
     consumer_mb_per_second: float
-    # Medians of the round trips of another client: without the two, and beside them.
+    # Medians of the round trips of another client: to an idle broker, and to the broker of the two.
     alone_us: float
     beside_us: float
 
@@ -75,21 +76,30 @@ def consume(config: Mapping[str, object], meter: Meter) -> float:
     return meter.mb_per_second
 
 
-def round_trips_us(port: int, meter: Meter) -> list[float]:
-    """The durations of small writes, one after the other, by a client without a quota."""
-    durations = []
-    with Client(port, client_id="other") as client:
+def round_trips_us(ports: Sequence[int], meter: Meter) -> list[float]:
+    """The median duration of a small write without a quota, for each broker. They take turns, so that other load on
+    the machine delays all alike."""
+    with ExitStack() as stack:
+        durations = {stack.enter_context(Client(port, client_id="other")): [] for port in ports}
         while meter.is_running:
-            began = time.perf_counter()
-            assert produce_delay_ms(client, "other", 100) == 0
-            durations.append(1e6 * (time.perf_counter() - began))
-    return durations
+            for client, own in durations.items():
+                began = time.perf_counter()
+                assert produce_delay_ms(client, "other", 100) == 0
+                own.append(1e6 * (time.perf_counter() - began))
+    return [median(own) for own in durations.values()]
 
 
 def measure(
     directory: Path, overrides: Mapping[str, str], batch_bytes: int, *, skipped_s: float, measured_s: float
 ) -> Result:
-    with broker_apart(directory, {**overrides, "log.retention.ms": "-1"}) as broker, WireClient(broker.port) as client:
+    overrides = {**overrides, "log.retention.ms": "-1"}
+    with (
+        broker_apart(directory / "busy", overrides) as broker,
+        broker_apart(directory / "idle", overrides) as idle,
+        WireClient(broker.port) as client,
+        WireClient(idle.port) as idle_client,
+    ):
+        create_topic(idle_client, "other")
         for topic in ("written", "read", "other"):
             create_topic(client, topic)
         config = {"bootstrap.servers": broker.bootstrap, "batch.size": batch_bytes}
@@ -100,27 +110,25 @@ def measure(
         with Client(broker.port) as admin:
             set_quota(admin, "client-id=limited", producer_byte_rate=MB, consumer_byte_rate=MB)
             wait_until(lambda: bool(describe(admin)), timeout=30, what="the quota")
-        alone = round_trips_us(broker.port, Meter(0, measured_s / 10))
         with ThreadPoolExecutor() as threads:
             limited = {"bootstrap.servers": broker.bootstrap, "client.id": "limited"}
             produced = threads.submit(produce, config | limited, Meter(skipped_s, measured_s))
             consumed = threads.submit(consume, limited, Meter(skipped_s, measured_s))
-            beside = round_trips_us(broker.port, Meter(skipped_s, measured_s))
-        alone += round_trips_us(broker.port, Meter(0, measured_s / 10))
-    return Result(produced.result(), consumed.result(), median(alone), median(beside))
+            alone_us, beside_us = round_trips_us([idle.port, broker.port], Meter(skipped_s, measured_s))
+    return Result(produced.result(), consumed.result(), alone_us, beside_us)
 
 
 @pytest.mark.slow
 def test_clients_get_about_their_quota_within_seconds(tmp_path: Path) -> None:
     # With one window there are no bursts, so a short time is enough. The bounds allow for a busy machine.
-    result = measure(tmp_path / "data", {"quota.window.num": "1"}, 50_000, skipped_s=1, measured_s=2)
+    result = measure(tmp_path, {"quota.window.num": "1"}, 50_000, skipped_s=1, measured_s=2)
     assert 0.5 < result.producer_mb_per_second < 1.5
     assert 0.5 < result.consumer_mb_per_second < 1.5
 
 
 @pytest.mark.slow
 def test_clients_get_their_quota_over_a_minute_and_another_is_not_slowed(tmp_path: Path) -> None:
-    result = measure(tmp_path / "data", {}, MB, skipped_s=11, measured_s=60)
+    result = measure(tmp_path, {}, MB, skipped_s=11, measured_s=60)
     print(result)
     assert 0.9 <= result.producer_mb_per_second <= 1.1
     assert 0.9 <= result.consumer_mb_per_second <= 1.1
