@@ -3,7 +3,7 @@
 import shutil
 import subprocess
 import sys
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 import pytest
 
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.full
 OPTIONS = {"flush_messages": 1, "segment_bytes": 1024 * 1024}
 WRITER = f"""
 import contextlib, os, sys, kstore
-path, kind, end = sys.argv[1:]
+path, kind, end, count = sys.argv[1:]
 if kind in ("store", "broker"):
     owner = (kstore.LogStore.open if kind == "store" else kstore.Broker)(path)
     owner.create("users", **{OPTIONS})
@@ -25,7 +25,7 @@ else:
     log = owner = kstore.Log.open(path, shared=kind == "shared", **{OPTIONS})
 log.cursor("reader")
 with contextlib.suppress(kstore.KafkaStorageError):
-    while True:
+    for _ in range(int(count)):
         last = log.append(bytes(50_000), key="ann")
 print(last, flush=True)
 sys.stdin.read()
@@ -53,7 +53,7 @@ def test_restart_shows_all_records_and_can_free_space(tmp_path, caplog, file_sys
     caplog.set_level("CRITICAL", "kstore")  # A captured error keeps files open.
     with small_disk(tmp_path / "disk", 16, file_system) as disk:
         (filler := disk / "filler").touch()
-        command = [sys.executable, "-c", WRITER, disk / "data", kind, end]
+        command = [sys.executable, "-c", WRITER, disk / "data", kind, end, "1000000"]
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as writer:
             last = int(writer.stdout.readline())
             fill(filler)
@@ -72,3 +72,30 @@ def test_restart_shows_all_records_and_can_free_space(tmp_path, caplog, file_sys
             else:
                 owner.delete("users")
             wait_for(lambda: owner.tend() or shutil.disk_usage(disk).free > 2_000_000)
+
+
+@pytest.mark.linux
+@pytest.mark.parametrize("file_system", REAL_FILE_SYSTEMS)
+@pytest.mark.parametrize("kind", ["single", "shared", "store"])
+def test_refused_append_after_a_crash_stores_no_record(tmp_path, caplog, file_system, kind):
+    """The last block of the segment has room for the record, but the disk has none for the new leader epoch."""
+    caplog.set_level("CRITICAL", "kstore")
+    with small_disk(tmp_path / "disk", 16, file_system) as disk:
+        subprocess.run([sys.executable, "-c", WRITER, disk / "data", kind, "kill", "1"], input=b"", check=True)
+        with opened(disk / "data", kind) as (_, log):
+            fill(filler := disk / "filler")
+            acknowledged = 1
+            for _ in range(3):
+                with suppress(kstore.KafkaStorageError):
+                    log.append("while it is full")
+                    acknowledged += 1
+            filler.unlink()
+            wait_for(lambda: has_appended(log))
+            assert log.end_offset == acknowledged + 1
+
+
+def has_appended(log):
+    with suppress(kstore.KafkaStorageError):
+        log.append("afterwards")
+        return True
+    return False

@@ -47,6 +47,7 @@ from kstore.errors import (
 )
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
+from kstore.log.partition.leader_epoch import UNDEFINED_EPOCH
 from kstore.log.storage.disk_space import SMALL_LOAN_BYTES
 from kstore.model import LONG_MAX, TopicPartition
 from kstore.rate_limited_logger import RateLimitedLogger
@@ -150,7 +151,7 @@ class SharedHost(Appender):
         try:
             partition = load_single(logs, self.root, now_ms)
             log, active = partition.log, partition.log.segments.active
-            log.prepare_append(log.latest_epoch, log.log_end_offset)
+            log.prepare_append(UNDEFINED_EPOCH, log.log_end_offset)
             page[LEADER_EPOCH], page[FLUSHED_OFFSET] = log.latest_epoch, log.recovery_point
             page.publish(active.base_offset, active.size, log.log_end_offset)
             # A compaction may be overdue, and this process may be short-lived.

@@ -121,6 +121,15 @@ def wait_for_disk(log: LogState, wait: bool) -> None:
     flush(log, Scope.BLOCKING_FILES)
 
 
+def _store_epoch(log: LogState) -> None:
+    """Writes the epoch of the next record, whose flush would have to do that. Raises KafkaStorageError."""
+    job = FlushJob(log, Scope.BLOCKING_FILES)
+    job.epochs = log.leader_epoch_cache.begin_write(log.log_end_offset + 1)
+    if job.epochs is not None:
+        job.run()
+        job.complete(0)
+
+
 def void_pending_error(log: LogState, wait: bool) -> KstoreError:
     """Only the event loop can write a void entry, so a caller that would block it gets KafkaStorageError."""
     if wait:
@@ -147,6 +156,8 @@ def prepare_append(log: LogState, leader_epoch: int, first_offset: int, wait: bo
         wait_for_disk(log, wait)
     elif durability.is_blocking or durability.truncated_segment is not None:
         wait_for_disk(log, wait)
+    if leader_epoch >= 0 and log.config.flush_messages == 1 and log.log_dir.policy.stores_epoch_first:
+        _store_epoch(log)
     log._unsynced = False
     if epochs.dirty:
         # Recovery rebuilds the new epoch from its records, so no append waits for the file.

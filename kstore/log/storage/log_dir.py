@@ -117,6 +117,9 @@ class DirPolicy(NamedTuple):
     trusts_flush_setting: bool
     # A roll checks that the log's path still leads to its files. A broker repairs a changed segment instead.
     checks_path: bool
+    # A durable append writes a new leader epoch before its record. On a full disk it then fails without storing the
+    # record, so that a retry does not store it twice. A broker's clients have sequence numbers for that.
+    stores_epoch_first: bool
 
 
 BROKER_POLICY = DirPolicy(
@@ -125,9 +128,15 @@ BROKER_POLICY = DirPolicy(
     looks_for_readers=False,
     trusts_flush_setting=True,
     checks_path=False,
+    stores_epoch_first=False,
 )
 LIBRARY_POLICY = DirPolicy(
-    adds_zeros_ahead=True, may_wait_for_disk=True, looks_for_readers=True, trusts_flush_setting=False, checks_path=True
+    adds_zeros_ahead=True,
+    may_wait_for_disk=True,
+    looks_for_readers=True,
+    trusts_flush_setting=False,
+    checks_path=True,
+    stores_epoch_first=True,
 )
 
 
