@@ -246,12 +246,6 @@ class Log(WritableLog):
         return not isinstance(self._host, LocalHost) or 1 < config.flush_messages < LONG_MAX
 
     @property
-    def _syncs_before_append(self) -> bool:
-        """True if the next append may wait for the file of the leader epochs."""
-        log = self._partition.log
-        return log._unsynced and log.config.flush_messages == 1
-
-    @property
     def _has_too_many_rolled(self) -> bool:
         """True if an append may wait for `_flush_rolled`, even without `_may_wait`."""
         return has_too_many_rolled(self._partition)

@@ -89,6 +89,7 @@ def test_refused_append_after_a_crash_stores_no_record(tmp_path, caplog, file_sy
                 with suppress(kstore.KafkaStorageError):
                     log.append("while it is full")
                     acknowledged += 1
+            assert acknowledged == 1 or (kind, file_system) != ("single", "ext4")  # The others may find space.
             filler.unlink()
             wait_for(lambda: has_appended(log))
             assert log.end_offset == acknowledged + 1

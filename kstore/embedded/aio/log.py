@@ -310,7 +310,7 @@ class AsyncLog(AsyncReadonlyLog):
         """`try_write` raises DiskWaitError where `write` would wait for another process."""
         if self._log._may_wait:
             return await self._writers.run(write)
-        if self._held_up or self._needs_flush() or self._syncs_before_append():
+        if self._held_up or self._needs_flush():
             return await self._write_in_order(write, try_write)
         try:
             result = (try_write or write)()
@@ -325,11 +325,8 @@ class AsyncLog(AsyncReadonlyLog):
     def _needs_flush(self) -> bool:
         return isinstance(self._log, Log) and self._log._has_too_many_rolled
 
-    def _syncs_before_append(self) -> bool:
-        return isinstance(self._log, Log) and self._log._syncs_before_append
-
     async def _write_in_order(self, write: Callable[[], Result], try_write: Callable[[], Result] | None) -> Result:
-        """Waits in a thread for the flush of sealed segments or of the leader epochs, or for another process."""
+        """Waits in a thread for the flush of sealed segments, or for another process."""
         if not self._held_up:
             self._in_order = asyncio.Lock()  # The last one may belong to another event loop.
         self._held_up += 1
@@ -337,9 +334,8 @@ class AsyncLog(AsyncReadonlyLog):
             async with self._in_order:
                 if isinstance(self._log, Log) and self._needs_flush():
                     await self._writers.run(self._log._flush_rolled)
-                if not self._syncs_before_append():
-                    with suppress(DiskWaitError):
-                        return (try_write or write)()
+                with suppress(DiskWaitError):
+                    return (try_write or write)()
                 return await self._writers.run(write)
         finally:
             self._held_up -= 1

@@ -151,6 +151,7 @@ class SharedHost(Appender):
         try:
             partition = load_single(logs, self.root, now_ms)
             log, active = partition.log, partition.log.segments.active
+            # Naming the epoch would store it, and a full disk would then keep the log from opening.
             log.prepare_append(UNDEFINED_EPOCH, log.log_end_offset)
             page[LEADER_EPOCH], page[FLUSHED_OFFSET] = log.latest_epoch, log.recovery_point
             page.publish(active.base_offset, active.size, log.log_end_offset)

@@ -5,6 +5,7 @@ from kstore.errors import DiskWaitError, KafkaStorageError, KstoreError
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.log_state import LogState
 from kstore.log.producers.producer_replay import needs_snapshot
+from kstore.log.storage.disk_space import MAX_MARGIN_BYTES, FileSystemSize
 
 
 def add_segments(log: LogState, job: FlushJob, *, closing: bool, is_awaited: bool) -> None:
@@ -121,10 +122,17 @@ def wait_for_disk(log: LogState, wait: bool) -> None:
     flush(log, Scope.BLOCKING_FILES)
 
 
-def _store_epoch(log: LogState) -> None:
-    """Writes the epoch of the next record, whose flush would have to do that. Raises KafkaStorageError."""
-    job = FlushJob(log, Scope.BLOCKING_FILES)
-    job.epochs = log.leader_epoch_cache.begin_write(log.log_end_offset + 1)
+def _store_epoch_if_short(log: LogState, wait: bool) -> None:
+    """On a nearly full disk, writes the epoch before its first record. So the append fails, and not only its flush.
+
+    Otherwise that is left to the flush, which holds up no reader. Raises KafkaStorageError, DiskWaitError.
+    """
+    if not log.leader_epoch_cache.dirty or FileSystemSize(log.log_dir.path).available >= MAX_MARGIN_BYTES:
+        return
+    if not wait:
+        raise DiskWaitError(f"{log.topic_partition} has to wait for the disk")
+    job, end_after_append = FlushJob(log, Scope.BLOCKING_FILES), log.log_end_offset + 1
+    job.epochs = log.leader_epoch_cache.begin_write(end_after_append)
     if job.epochs is not None:
         job.run()
         job.complete(0)
@@ -157,8 +165,8 @@ def prepare_append(log: LogState, leader_epoch: int, first_offset: int, wait: bo
     elif durability.is_blocking or durability.truncated_segment is not None:
         wait_for_disk(log, wait)
     if leader_epoch >= 0 and log.config.flush_messages == 1 and log.log_dir.policy.stores_epoch_first:
-        _store_epoch(log)
+        _store_epoch_if_short(log, wait)
     log._unsynced = False
     if epochs.dirty:
-        # Recovery rebuilds the new epoch from its records, so no append waits for the file.
+        # Recovery rebuilds the new epoch from its records, so the append need not wait for the file.
         log.sync_soon()

@@ -117,8 +117,8 @@ class DirPolicy(NamedTuple):
     trusts_flush_setting: bool
     # A roll checks that the log's path still leads to its files. A broker repairs a changed segment instead.
     checks_path: bool
-    # A durable append writes a new leader epoch before its record. On a full disk it then fails without storing the
-    # record, so that a retry does not store it twice. A broker's clients have sequence numbers for that.
+    # On a nearly full disk, a durable append writes a new leader epoch before its record. If that fails, a retry
+    # cannot store the record twice. A broker's clients have sequence numbers for that.
     stores_epoch_first: bool
 
 
