@@ -1,13 +1,16 @@
 """Each kind of log is closed or killed on a real file system that is full, and is opened again there."""
 
+import errno
 import shutil
 import subprocess
 import sys
 from contextlib import contextmanager, suppress
+from types import SimpleNamespace
 
 import pytest
 
 import kstore
+from kstore.log.partition import flush, leader_epoch
 from tests.chaos.disk import REAL_FILE_SYSTEMS, fill, small_disk
 from tests.embedded.logs import wait_for
 
@@ -78,7 +81,7 @@ def test_restart_shows_all_records_and_can_free_space(tmp_path, caplog, file_sys
 @pytest.mark.parametrize("file_system", REAL_FILE_SYSTEMS)
 @pytest.mark.parametrize("kind", ["single", "shared", "store"])
 def test_refused_append_after_a_crash_stores_no_record(tmp_path, caplog, file_system, kind):
-    """The last block of the segment has room for the record, but the disk has none for the new leader epoch."""
+    """The last block of the segment has room for the record, but the disk may have none for the new leader epoch."""
     caplog.set_level("CRITICAL", "kstore")
     with small_disk(tmp_path / "disk", 16, file_system) as disk:
         subprocess.run([sys.executable, "-c", WRITER, disk / "data", kind, "kill", "1"], input=b"", check=True)
@@ -89,7 +92,6 @@ def test_refused_append_after_a_crash_stores_no_record(tmp_path, caplog, file_sy
                 with suppress(kstore.KafkaStorageError):
                     log.append("while it is full")
                     acknowledged += 1
-            assert acknowledged == 1 or (kind, file_system) != ("single", "ext4")  # The others may find space.
             filler.unlink()
             wait_for(lambda: has_appended(log))
             assert log.end_offset == acknowledged + 1
@@ -100,3 +102,20 @@ def has_appended(log):
         log.append("afterwards")
         return True
     return False
+
+
+@pytest.mark.parametrize("kind", ["single", "store"])
+def test_append_whose_leader_epoch_finds_no_space_stores_no_record(tmp_path, monkeypatch, kind):
+    def refuse(_write):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    subprocess.run([sys.executable, "-c", WRITER, tmp_path / "data", kind, "kill", "1"], input=b"", check=True)
+    with opened(tmp_path / "data", kind) as (_, log):
+        with monkeypatch.context() as patch:
+            patch.setattr(flush, "FileSystemSize", lambda _path: SimpleNamespace(available=0))
+            patch.setattr(leader_epoch.EpochWrite, "run", refuse)
+            for _ in range(2):
+                with pytest.raises(kstore.KafkaStorageError, match="No space"):
+                    log.append("while it is full")
+        wait_for(lambda: has_appended(log))
+        assert log.end_offset == 2
