@@ -336,7 +336,7 @@ class LogTable:
         log.note_change()
         self._counts = None
 
-    def prepare_creation(self, keys: Iterable[TopicPartition]) -> list[CheckpointWork]:
+    def begin_checkpoint_removal(self, keys: Iterable[TopicPartition]) -> list[CheckpointWork]:
         """Work that removes the checkpoint entries of deleted partitions with these names, to run in this order.
 
         `get_or_create` would do it otherwise, and wait for the disk.

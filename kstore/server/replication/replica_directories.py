@@ -27,7 +27,7 @@ async def sync_replica_directories(context: "CoreContext", deleted: Iterable[Top
         return
     logs = context.replicas.logs
     pieces: dict[str, list[Work]] = {}
-    for removal in logs.prepare_creation(deleted):
+    for removal in logs.begin_checkpoint_removal(deleted):
         pieces.setdefault(removal.log_dir.path, []).append(removal)
     for sync in logs.begin_directory_syncs():
         pieces.setdefault(sync.log_dir.path, []).append(sync)

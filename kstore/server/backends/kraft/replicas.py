@@ -93,7 +93,7 @@ async def apply_partitions(
         if state is not None and context.node_id in state.replicas:
             own.append((key, state))
     if new := [key for key, _ in own if key not in replicas.logs.logs]:
-        await context.disk_threads.run_in_order(replicas.logs.prepare_creation(new), context.clock)
+        await context.disk_threads.run_in_order(replicas.logs.begin_checkpoint_removal(new), context.clock)
     # Leaders come first, because a follower that fetches from a leader that is not ready waits for its backoff.
     for key, state in sorted(own, key=lambda each: (each[1].leader != context.node_id, each[0])):
         with isolated("%s: applying the metadata", key):

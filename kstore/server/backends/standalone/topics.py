@@ -206,7 +206,7 @@ class Topics(Catalog):
         directory yet would count as lost.
         """
         new_names = {each.topic_id: each.name for each in records if isinstance(each, TopicRecord)}
-        return self._replicas.logs.prepare_creation(
+        return self._replicas.logs.begin_checkpoint_removal(
             TopicPartition(new_names.get(each.topic_id) or self.image.topic_names[each.topic_id], each.partition_id)
             for each in records
             if isinstance(each, PartitionRecord)

@@ -39,7 +39,8 @@ async def answer(context: Context, asked: LeaderAndIsrRequest) -> LeaderAndIsrRe
         await member_of(context).config_listener.read_topics(new_topics)
     states = [(topic, state) for topic in asked.topic_states for state in topic.partition_states]
     keys = (TopicPartition(topic.topic_name, state.partition_index) for topic, state in states)
-    await context.disk_threads.run_in_order(context.replicas.logs.prepare_creation(keys), context.clock)
+    removals = context.replicas.logs.begin_checkpoint_removal(keys)
+    await context.disk_threads.run_in_order(removals, context.clock)
     # Leaders come first, because a follower that fetches from a leader that is not ready waits for its backoff.
     states.sort(key=lambda each: each[1].leader != context.node_id)
     error_codes: dict[int, int] = {}
