@@ -462,6 +462,11 @@ class LocalHost(HostCore, Tending):
 
     # --- the end ---
 
+    def prepare_close(self) -> None:
+        """Does the work that may take long. It is not part of `close`, so that Ctrl-C can interrupt it."""
+        if self._background:
+            self.remove_late_records()
+
     def close(self) -> None:
         """Flushes all logs and unlocks the directory. Raises KafkaStorageError if some records are not durable.
 

@@ -487,7 +487,11 @@ class Log(WritableLog):
         The log is closed even if one of these steps fails, and it is safe to call `close` twice. Raises KstoreError if
         a batch could not be written, and KafkaStorageError if records could not be made durable.
         """
-        self._owner.run_to_end(self._close_all)
+        try:
+            if self._close is not None:
+                cast("LocalHost", self._owner).prepare_close()
+        finally:
+            self._owner.run_to_end(self._close_all)
 
     def _close_all(self) -> None:
         closes: list[Callable[[], object]] = [*self._last_writes(), self._refuse]

@@ -450,7 +450,10 @@ class LogStore(Closable):
 
         Raises KstoreError if a batch could not be written, and KafkaStorageError if records could not be made durable.
         """
-        self._host.run_to_end(lambda: close_all(chain(self._logs.closes(), [self._host.close])))
+        try:
+            self._host.prepare_close()
+        finally:
+            self._host.run_to_end(lambda: close_all(chain(self._logs.closes(), [self._host.close])))
 
     def _check(self) -> None:
         self._host.check()

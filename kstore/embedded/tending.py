@@ -7,6 +7,7 @@ One thread at a time does it: the background thread, or a thread of the program 
 import logging
 import weakref
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from kstore._native.monitor import Monitor
@@ -15,7 +16,7 @@ from kstore.embedded.compacting import Compacting
 from kstore.embedded.process.guard import Guard
 from kstore.embedded.process.threads import is_exiting, is_in_exit_hook, is_in_signal_handler, join, start_thread
 from kstore.embedded.process.wakeup import Wakeup
-from kstore.errors import ReentrantCallError
+from kstore.errors import KstoreError, ReentrantCallError
 from kstore.log.cleaner import deleted_head
 from kstore.log.dirs.background_work import FlushWork, Work
 from kstore.log.dirs.manager import LogManager
@@ -54,6 +55,9 @@ class Tending(Guard):
         self._tender = Monitor()
         # The compaction that is under way. The next `tend` continues with it if this one is interrupted.
         self._cleaning: CleaningWork | None = None
+        # True once compaction is left to the closing thread. That must not wait for the background thread to finish one
+        # and log the result, because a logging handler may close its log while it holds its lock.
+        self._is_taken_over = False
 
     def forked(self) -> None:
         super().forked()
@@ -65,14 +69,35 @@ class Tending(Guard):
         Before the first append the background thread compacts only logs with a time limit, because the directory may be
         a broker's, whose `log.cleaner.*` are not known here.
         """
-        is_limited = is_background and not self._has_appended
+        self._tend(is_background=is_background, is_limited=is_background and not self._has_appended)
 
+    def remove_late_records(self) -> None:
+        """Removes the deleted records whose deadline has passed (section 7 of docs/guarantees.md).
+
+        This comes before `close`, because a short-lived program ends before its background thread gets that far. A
+        storage error is logged where it happens, and the next close tries again.
+        """
+        self._is_taken_over = True
+        with suppress(KstoreError, OSError):
+            if self.run_step(self._call_if_open, self._has_late_records) and not is_in_signal_handler():
+                self._tend(is_background=False, is_limited=True)
+
+    def _has_late_records(self) -> bool:
+        if not self.logs.has_cleaner:
+            return False
+        now_ms = self.clock.now_ms()
+        return any(self.logs.cleaner.has_late_records(log, now_ms) for log in self.logs.logs.values())
+
+    def _should_background_leave(self) -> bool:
+        return self._is_taken_over or is_exiting()
+
+    def _tend(self, *, is_background: bool, is_limited: bool) -> None:
         def tend() -> None:
             self.check_space()
             if not is_background:
                 self.call_change(self._begin_retention)
             self._do_due_work()
-            self._clean_all(take, is_exiting if is_background else _never)
+            self._clean_all(take, self._should_background_leave if is_background else _never)
 
         def take() -> "CleaningWork | None":
             if not self.logs.has_cleaner:

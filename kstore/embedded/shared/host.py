@@ -45,6 +45,7 @@ from kstore.errors import (
     OffsetOutOfRangeError,
     UnsupportedForMessageFormatError,
 )
+from kstore.log.cleaner import deleted_head
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.leader_epoch import UNDEFINED_EPOCH
@@ -155,8 +156,9 @@ class SharedHost(Appender):
             log.prepare_append(UNDEFINED_EPOCH, log.log_end_offset)
             page[LEADER_EPOCH], page[FLUSHED_OFFSET] = log.latest_epoch, log.recovery_point
             page.publish(active.base_offset, active.size, log.log_end_offset)
-            # A compaction may be overdue, and this process may be short-lived.
-            _note_maintenance(page, page.end, 0 if self.config.compact else now_ms)
+            # A compaction or a trim may be overdue, and this process may be short-lived.
+            may_need_cleaning = self.config.compact or deleted_head.due_ms(log) <= now_ms
+            _note_maintenance(page, page.end, 0 if may_need_cleaning else now_ms)
         finally:
             logs.close_handles()
         return page

@@ -212,6 +212,14 @@ class LogCleaner:
         schedule = self._schedules.get(log.topic_partition)
         return deadlines_of(log, schedule.next_horizon if schedule is not None and schedule.log is log else LONG_MAX)
 
+    def has_late_records(self, log: PartitionLog, now_ms: int) -> bool:
+        """True if a cleaning could remove deleted records whose deadline has passed. Raises OSError."""
+        deadlines = deadlines_of(log, log.cleaner_notes.next_horizon)
+        if deadlines.deleted_records <= now_ms:
+            return True
+        is_late = min(deadlines.compaction, deadlines.tombstones) <= now_ms
+        return is_late and self.holds.limits(log, now_ms).clean_offset >= log.first_dirty_offset
+
     def _is_resting(self, now_ms: int, monotonic_ms: int) -> bool:
         return self._rest is not None and not self._rest.is_over(now_ms, monotonic_ms)
 
