@@ -145,6 +145,15 @@ class Story:
         wanted = self.acked + count
         wait_until(lambda: self.acked >= wanted, timeout=timeout, what=f"{count} more records are acknowledged")
 
+    def wait_for_groups(self) -> None:
+        """Waits until each group has read. librdkafka may never begin if the coordinator stops right after the join."""
+        for group, members in self.history.groups.items():
+
+            def has_read(members: list[str] = members) -> bool:
+                return any(poll.reader in members for poll in self.history.polls)
+
+            wait_until(has_read, timeout=180, what=f"group {group} has begun")
+
     def finish(self) -> Report:
         """Repairs all faults, stops the workload, reads everything, and asserts that there is no anomaly."""
         began = time.monotonic()

@@ -67,6 +67,7 @@ def test_three_kafka_brokers_become_three_of_kstore_and_go_back(tmp_path: Path) 
         cluster.create_groups_topic()
         transactions = Story(cluster, "transactions", load=with_java, recovery_s=120)
         with transactions, Story(cluster, "orders", load=full_load, recovery_s=120) as story:
+            story.wait_for_groups()
             for kind in (KSTORE, KAFKA):
                 for number in cluster.brokers:
                     cluster.replace(number, kind)
