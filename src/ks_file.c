@@ -38,15 +38,27 @@ int64_t ks_file_append(int fd, const uint8_t *data, size_t size, int64_t positio
 
 /* Devices of file systems that bypass the page cache. Written at the start of a broker only. */
 enum { MAX_UNCACHED = 64 };
-static dev_t uncached[MAX_UNCACHED];
-static int uncached_count = 0;
+struct ks_uncached {
+    dev_t devices[MAX_UNCACHED];
+    int count;
+};
+static struct ks_uncached own_uncached;
+static struct ks_uncached *uncached = &own_uncached;
+
+struct ks_uncached *ks_file_uncached() {
+    return uncached;
+}
+
+void ks_file_use_uncached(struct ks_uncached *list) {
+    uncached = list;
+}
 
 static bool is_uncached(int fd) {
     struct stat status;
-    if (uncached_count == 0 || ks_file_status(fd, &status) != 0)
+    if (uncached->count == 0 || ks_file_status(fd, &status) != 0)
         return false;
-    for (int i = 0; i < uncached_count; i++)
-        if (uncached[i] == status.st_dev)
+    for (int i = 0; i < uncached->count; i++)
+        if (uncached->devices[i] == status.st_dev)
             return true;
     return false;
 }
@@ -64,8 +76,8 @@ int64_t ks_file_check_cache(int fd) {
         if (status.st_size == 0 || ks_missing_pages(fd, 0, 1) <= 0)
             return 0;
     }
-    if (!is_uncached(fd) && uncached_count < MAX_UNCACHED)
-        uncached[uncached_count++] = status.st_dev;
+    if (!is_uncached(fd) && uncached->count < MAX_UNCACHED)
+        uncached->devices[uncached->count++] = status.st_dev;
     return 1;
 }
 

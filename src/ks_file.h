@@ -12,6 +12,12 @@
  * into the cache. 1 if it is one, 0 if not, or -errno. */
 int64_t ks_file_check_cache(int fd);
 
+/* Each module has its own copy of this library, and so its own list of those file systems. A module that
+ * reads without `wait` has to use the list of the module that calls ks_file_check_cache. */
+struct ks_uncached;
+struct ks_uncached *ks_file_uncached();
+void ks_file_use_uncached(struct ks_uncached *list);
+
 /* Writes all of it at `position`. On failure the file is cut back to `position` (half a batch must not stay
  * behind on a full disk) and -errno returned; else `size`. */
 int64_t ks_file_append(int fd, const uint8_t *data, size_t size, int64_t position);

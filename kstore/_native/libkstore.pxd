@@ -188,8 +188,12 @@ cdef extern from "ks_system.h" nogil:
     void ks_prefer_large_pages(void *memory, size_t size)
 
 cdef extern from "ks_file.h" nogil:
+    struct ks_uncached
+
     int64_t ks_file_append(int fd, const uint8_t *data, size_t size, int64_t position)
     int64_t ks_file_check_cache(int fd)
+    ks_uncached *ks_file_uncached()
+    void ks_file_use_uncached(ks_uncached *list)
     int64_t ks_file_read(int fd, uint8_t *data, size_t size, int64_t position, bint wait)
     int64_t ks_file_send(int socket, int fd, int64_t position, int64_t size)
     int64_t ks_file_is_cached(int fd, int64_t position, int64_t size)

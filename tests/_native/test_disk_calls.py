@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 DISK_CALL = re.compile(
-    r"(?<![.\w])(?<!def )(ks_file_\w+|ks_tail_(?!prepare)\w+|ks_walk_(?!start)\w+|sync_file_range|posix_f\w+"
-    r"|p(read|write)\w*|f(data)?sync|ftruncate|fstat|sendfile|unlink|close(?=\(\S*fd\)))\("
+    r"(?<![.\w])(?<!def )(ks_file_(?!uncached)\w+|ks_tail_(?!prepare)\w+|ks_walk_(?!start)\w+|sync_file_range"
+    r"|posix_f\w+|p(read|write)\w*|f(data)?sync|ftruncate|fstat|sendfile|unlink|close(?=\(\S*fd\)))\("
 )
 # The packages that a broker uses.
 PACKAGES = ("storage", "log", "replica", "requests", "network")

@@ -55,18 +55,19 @@ def test_only_a_broken_disk_goes_offline_when_a_directory_cannot_be_deleted(
     assert bool(left) == (code in DISK_FAILURE_ERRNOS)
 
 
-@pytest.mark.slow
 @pytest.mark.fuse
 def test_files_outside_of_the_page_cache_are_read_directly(mount_fuse: Mount) -> None:
-    """No thread could bring them into the cache."""
+    """No thread could bring them into the cache. The kernel knows the names of threads only since Python 3.14."""
     from tests.fix_broker import Client
     from tests.fix_broker import batch as records
 
-    with KstoreServer(mount_fuse("direct_io") / "data") as server, Client(server.port) as client:
-        client.create_topic("t")
-        for _ in range(3):
-            assert client.produce("t", records(bytes(100_000))).error_code == 0
-        assert [len(value or b"") for value in client.values("t")] == [100_000] * 3
-        threads = [task.joinpath("comm").read_text() for task in Path(f"/proc/{server.pid}/task").iterdir()]
-        assert not [name for name in threads if name.startswith("cold-read")]
-        assert "reads bypass the page cache" in server.log_file.read_text()
+    directory, sizes = mount_fuse("direct_io") / "data", [100, 100_000] * 15
+    for is_restarted in (False, True):
+        with KstoreServer(directory) as server, Client(server.port) as client:
+            if not is_restarted:
+                client.create_topic("t", segment_bytes=str(1 << 20))
+                assert {client.produce("t", records(bytes(size))).error_code for size in sizes} == {0}
+            assert [len(record.value or b"") for record in client.read("t")] == sizes
+            threads = [task.joinpath("comm").read_text() for task in Path(f"/proc/{server.pid}/task").iterdir()]
+            assert not [name for name in threads if name.startswith("cold-read")]
+            assert "reads bypass the page cache" in server.log_file.read_text()

@@ -22,12 +22,15 @@ from kstore._native.lists cimport push, shorten
 from kstore._native.network.frame_buffer cimport EncryptedStream
 from kstore._native.network.sockets cimport KS_NO_SIGNAL, KS_SEND_MORE, MSG_DONTWAIT, is_socket_error, send_to
 from kstore._native.status cimport raise_status
+from kstore._native.storage.file cimport share_uncached_file_systems
 from kstore._native.system_clock cimport now_ns
 
 from functools import partial
 from os import strerror
 
 from kstore.errors import CorruptRecordError
+
+share_uncached_file_systems()
 
 cdef enum:
     # Maximum number of bytes that are sent in one turn.

@@ -16,7 +16,9 @@ from kstore._native.libkstore cimport (
     ks_file_is_cached,
     ks_file_open_cached,
     ks_file_read,
+    ks_file_uncached,
     ks_file_warm_end,
+    ks_uncached,
 )
 from kstore._native.status cimport raise_status
 
@@ -90,6 +92,10 @@ cdef bytes read_bytes(FileHandle handle, str path, int64_t position, int64_t siz
         n = ks_file_read(handle.fd, p, size, position, wait)
     raise_status(n, path)
     return data if n == size else data[:n]
+
+
+cdef ks_uncached *uncached_file_systems() noexcept:
+    return ks_file_uncached()
 
 
 def check_page_cache(directory, name):

@@ -35,9 +35,11 @@ from kstore._native.libkstore cimport (
     ks_index_upper_bound,
     ks_index_value,
 )
-from kstore._native.storage.file cimport FileHandle, open_handle
+from kstore._native.storage.file cimport FileHandle, open_handle, share_uncached_file_systems
 from kstore._native.storage.open_files cimport note_open
 from kstore._native.status cimport raise_status
+
+share_uncached_file_systems()
 
 cdef enum:
     BLOCK = 512  # entries between two fences: one read of 4 or 6 KB

@@ -14,7 +14,7 @@ from posix.stdlib cimport posix_memalign
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
 
 from kstore._native.batches.batch cimport RecordBatch, crc32c_of
-from kstore._native.storage.file cimport FileHandle, read_bytes
+from kstore._native.storage.file cimport FileHandle, read_bytes, share_uncached_file_systems
 from kstore._native.libkstore cimport (
     KS_BATCH_ATTRIBUTES,
     KS_BATCH_BASE_OFFSET,
@@ -47,6 +47,8 @@ from kstore._native.libkstore cimport (
     ks_walk_next,
 )
 from kstore._native.status cimport raise_status
+
+share_uncached_file_systems()
 
 cdef enum:
     EXTENTS = 512

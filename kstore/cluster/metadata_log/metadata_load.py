@@ -65,7 +65,8 @@ def mentions(directory: str, text: bytes) -> bool:
     for name in os.listdir(directory):
         path = os.path.join(directory, name)
         if name.endswith((".log", ".checkpoint")) and os.path.getsize(path):
-            with open(path, "rb") as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as content:
+            # FUSE with direct_io refuses a shared mapping.
+            with open(path, "rb") as file, mmap.mmap(file.fileno(), 0, mmap.MAP_PRIVATE, mmap.PROT_READ) as content:
                 if content.find(text) >= 0:
                     return True
     return False
