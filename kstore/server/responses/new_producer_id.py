@@ -27,8 +27,10 @@ async def _claim_and_answer(context: Context, request: Request, answer: Callable
         while context.producer_ids.is_empty:
             await context.producer_ids.refill()
     except KafkaError as error:
+        # A controller that does not respond is part of every failover, so that is not an error of this broker.
+        level = logging.WARNING if isinstance(error, CoordinatorLoadInProgressError) else logging.ERROR
+        refusals.log("claim", level, "no block of producer ids could be claimed: %s", error)
         # Respond with COORDINATOR_LOAD_IN_PROGRESS whatever the cause is, because the producer retries after it.
-        refusals.log("claim", logging.ERROR, "no block of producer ids could be claimed: %s", error)
         refusal = schema(request.api_key)[1](error_code=CoordinatorLoadInProgressError.code)
         request.complete(respond(request, refusal))
         return

@@ -1,17 +1,20 @@
 """ApiVersions, DescribeCluster, InitProducerId and OffsetForLeaderEpoch against a live broker."""
 
+import logging
 import shutil
 import struct
 
 import pytest
 
 from kstore.cluster.metadata_log.metadata_log import MetadataLog
-from kstore.errors import KafkaStorageError
+from kstore.errors import CoordinatorLoadInProgressError, KafkaStorageError
 from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kstore.protocol.messages.describe_cluster import DescribeClusterRequest
 from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
 from kstore.protocol.messages.offset_for_leader_epoch import OffsetForLeaderEpochRequest
+from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.apis import APIS
+from kstore.server.responses import new_producer_id
 from tests.fix_broker import batch, frame
 
 LOADING = 14
@@ -87,6 +90,21 @@ def test_a_producer_gets_an_id_of_its_own(client, version):
     answers = [init(client, version) for _ in range(3)]
     assert [(answer.error_code, answer.producer_epoch) for answer in answers] == [(NONE, 0)] * 3
     assert len({answer.producer_id for answer in answers}) == 3
+
+
+@pytest.mark.parametrize(
+    ("cause", "level"), [(CoordinatorLoadInProgressError, "WARNING"), (KafkaStorageError, "ERROR")]
+)
+def test_missing_block_of_ids_is_no_error_during_a_failover(start_broker, monkeypatch, caplog, cause, level):
+    async def refuse():
+        raise cause("no block")
+
+    monkeypatch.setattr(new_producer_id, "refusals", RateLimitedLogger(logging.getLogger("kstore.test")))
+    broker = start_broker()
+    broker.call(lambda app: monkeypatch.setattr(app.context.producer_ids, "_claim", refuse))
+    with broker.connect() as client:
+        assert init(client).error_code == LOADING
+    assert [each.levelname for each in caplog.records if "no block" in each.message] == [level]
 
 
 def test_init_producer_id_ignores_the_previous_id(client):
