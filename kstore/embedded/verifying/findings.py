@@ -1,6 +1,7 @@
 """The findings of the checks, and the objects that receive them."""
 
 from collections import Counter
+from collections.abc import Callable
 from typing import Literal, NamedTuple
 
 
@@ -67,10 +68,10 @@ class BufferedFindings(Findings):
     def as_list(self) -> list[Finding]:
         return [event for event in self._events if isinstance(event, Finding)]
 
-    def pass_to(self, other: Findings) -> None:
+    def pass_to(self, other: Findings, convert: Callable[[Finding], Finding] = lambda finding: finding) -> None:
         other.checked += self.checked
         for event in self._events:
             if isinstance(event, Finding):
-                other.add(event)
+                other.add(convert(event))
             else:
                 other.end_of_file(event)

@@ -25,7 +25,7 @@ from kstore.embedded.verifying.files import (
     read_small_file,
     txn_index_entries,
 )
-from kstore.embedded.verifying.findings import BufferedFindings, Findings
+from kstore.embedded.verifying.findings import BufferedFindings, Finding, Findings
 from kstore.embedded.verifying.progress import Progress
 from kstore.embedded.verifying.segment_check import LogCheck, SegmentCheck, Situation
 from kstore.errors import CorruptRecordError
@@ -43,6 +43,7 @@ from kstore.log.storage.directory import (
     READER_SUFFIXES,
     SWAP_SUFFIX,
     file_name,
+    offset_of,
     parse_partition_metadata,
 )
 from kstore.log.stored_end import SETTLE_SECONDS, SETTLE_STEP, loss_of_all_segments
@@ -51,7 +52,7 @@ from kstore.model import LONG_MAX, uuid_to_text
 T = TypeVar("T")
 
 # Maximum number of attempts if a running broker replaces files during the check.
-ATTEMPTS = 5
+ATTEMPTS = 6
 
 LEFT_OVERS = {
     DELETED_SUFFIX: "is waiting to be deleted; the next start removes it",
@@ -334,8 +335,8 @@ class PartitionCheck:
 
     def files_now(self) -> set[tuple[str, int]]:
         """Names and inodes of the current segments and indexes. A rewrite changes the inodes."""
-        names = (name for name in os.listdir(self.path) if name.endswith((LOG_SUFFIX, "index")))
-        return {(name, os.stat(os.path.join(self.path, name)).st_ino) for name in names}
+        with os.scandir(self.path) as entries:
+            return {(each.name, each.inode()) for each in entries if each.name.endswith((LOG_SUFFIX, "index"))}
 
     @property
     def topic_id_text(self) -> str:
@@ -348,23 +349,42 @@ def check_partition(
     """Checks a partition.
 
     While a broker runs, damage only counts if no file was replaced during the check. Compaction replaces the files of a
-    segment one by one, so the check may have read old and new files.
+    segment one by one, so the check may have read old and new files. If that happens in every attempt, damage counts
+    in the segments that were left alone.
 
     Raises OSError.
     """
-    for _ in range(ATTEMPTS if situation.is_live else 0):
+    if not situation.is_live:
+        check = PartitionCheck(path, label, findings, progress, situation)
+        check.run()
+        return check
+    attempts_left = ATTEMPTS
+    while True:
+        attempts_left -= 1
         buffered = BufferedFindings()
         check = PartitionCheck(path, label, buffered, progress, situation)
         try:
             before = check.files_now()
             check.run()
-            if not buffered.damage or check.files_now() == before:
-                buffered.pass_to(findings)
+            unsettled = _unsettled_segments(before, check.files_now()) if buffered.damage else set()
+            if not (unsettled and attempts_left):
+                buffered.pass_to(findings, partial(_unless_unsettled, unsettled))
                 return check
         except FileNotFoundError:
-            if not os.path.isdir(path):
+            if not (attempts_left and os.path.isdir(path)):
                 raise
         time.sleep(SETTLE_STEP)
-    check = PartitionCheck(path, label, findings, progress, situation)
-    check.run()
-    return check
+
+
+def _unsettled_segments(before: set[tuple[str, int]], after: set[tuple[str, int]]) -> set[int]:
+    """The base offsets of the segments whose files have changed, and of the next ones, whose starts depend on them."""
+    changed = {offset_of(name) for name, _ in before ^ after}
+    offsets = sorted({offset_of(name) for name, _ in before | after})
+    return changed | {following for offset, following in pairwise(offsets) if offset in changed}
+
+
+def _unless_unsettled(unsettled: set[int], finding: Finding) -> Finding:
+    if finding.is_damage and offset_of(os.path.basename(finding.file)) in unsettled:
+        text = "could not be checked, because the running broker kept replacing files; check it again later"
+        return Finding("notice", "changed", finding.file, None, text)
+    return finding

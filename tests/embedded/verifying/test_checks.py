@@ -17,14 +17,17 @@ from kstore._native.batches.builder import control_batch
 from kstore._native.checksum import crc32c
 from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.index import OffsetIndex, TimeIndex
-from kstore.embedded.verifying.findings import Findings
+from kstore.embedded.verifying.findings import BufferedFindings, Findings
+from kstore.embedded.verifying.partition_check import PartitionCheck, check_partition
 from kstore.embedded.verifying.progress import SilentProgress
+from kstore.embedded.verifying.segment_check import Situation
 from kstore.embedded.verifying.verify import check_directories
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
 from kstore.log.file_table import HIGH_WATERMARK_CHECKPOINT, RECOVERY_POINT_CHECKPOINT
 from kstore.log.partition.append import COORDINATOR
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.segment.end_verdict import Writer
 from kstore.model import TopicPartition
 from tests.cli.run import Kstore
 from tests.fix_kafka import StartKafka
@@ -200,6 +203,26 @@ def test_no_damage_is_reported_while_writing(start_kstore: StartKstore, tmp_path
         assert checked(server.log_directory)["records"] > 10
         rounds += 1
     assert rounds >= 3
+
+
+@pytest.mark.parametrize(("replaced", "expected"), [(1, "changed"), (0, "changed"), (-1, "crc")])
+def test_damage_does_not_count_near_a_segment_that_is_replaced_in_each_attempt(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, replaced: int, expected: str
+) -> None:
+    write_directory(tmp_path)
+    segments = sorted(tmp_path.glob("topic-0/*.log"))
+    assert len(segments) > 2
+    segments[1].write_bytes(segments[1].read_bytes()[:-1] + b"?")
+    run = PartitionCheck.run
+
+    def run_during_a_rewrite(check: PartitionCheck) -> None:
+        run(check)
+        Path(shutil.copy(segments[replaced], tmp_path / "copy")).replace(segments[replaced])
+
+    monkeypatch.setattr(PartitionCheck, "run", run_during_a_rewrite)
+    situation = Situation(Writer.LIVE, is_compacted=True, log_start_offset=0, recovery_point=0)
+    check_partition(str(segments[0].parent), "topic-0", found := BufferedFindings(), SilentProgress(), situation)
+    assert (found.as_list()[0].code, bool(found.damage)) == (expected, expected == "crc")
 
 
 @pytest.mark.slow
