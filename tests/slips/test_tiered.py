@@ -71,6 +71,7 @@ def test_replica_goes_offline_and_the_next_start_is_refused(site, name, request)
     with pytest.raises(KafkaException, match=r"remote\.log\.delete\.on\.disable=true"):
         set_topic_config(site.victim, site.topic, "remote.storage.enable", "false")
     site.victim.stop()
-    before = files_in(*site.victim.disks)
+    # With an offline partition the stop is not clean, so it leaves the journal, which the next start replays.
+    before = {path: data for path, data in files_in(*site.victim.disks).items() if path.parent.name != "kstore_journal"}
     assert f"topic {site.topic} has remote.storage.enable=true" in refusal(site.victim)
     assert files_in(*site.victim.disks) == before
