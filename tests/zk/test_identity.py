@@ -246,6 +246,7 @@ def test_error_names_an_untrusted_certificate(tmp_path: Path) -> None:
         with pytest.raises(JudgeError, match="certificate verify failed"):
             broker.start()
         unknown = kstore_member(tmp_path, 2, zookeeper, tls_options(None, authority.trust))
-        with pytest.raises(JudgeError, match=r"zookeeper\.connect: .* did not respond within 5000 ms: .*certificate"):
+        alert = "alert (bad certificate|certificate required|handshake failure)"  # by the versions of Java and TLS
+        with pytest.raises(JudgeError, match=rf"zookeeper\.connect: .* did not respond within 5000 ms: .*{alert}"):
             unknown.start()
         assert os.listdir(broker.log_directory) == [".lock"]
