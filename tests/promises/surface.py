@@ -104,7 +104,7 @@ def describe_server(checkout: Path, directory: Path) -> dict[str, Any]:
     metrics_port = free_port()
     port = free_port()
     arguments = ["--data-dir", str(directory / "data"), "--port", str(port), "--metrics-port", str(metrics_port)]
-    arguments.append("--durable")  # Without it, release 0.8 has no metrics of the journal.
+    arguments.append("--durable")  # The list of all keys has kstore.durable only if it is set.
     for setting in ("remote.log.storage.system.enable=true", f"rsm.config.url={directory.as_uri()}/store"):
         arguments += ["--override", setting]
     server = KstoreServer(
