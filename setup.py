@@ -27,7 +27,7 @@ from build_support.options import SHARED_HELPERS
 
 ROOT = Path(__file__).parent
 
-RELEASE = "0.8.0"  # the latest one; CONTRIBUTING.md says how to make the next
+RELEASE = "0.9.0"  # the latest one; CONTRIBUTING.md says how to make the next
 UNKNOWN_COMMIT = f"{RELEASE}+unknown"
 ARCHIVED_COMMIT = "$Format:%H %ct %f$"  # `git archive` writes the commit here (.gitattributes)
 PACKAGED = ("kstore", "src", "build_support", "setup.py", "pyproject.toml")
