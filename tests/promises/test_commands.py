@@ -1,6 +1,6 @@
 """Scripts written for the last release get the same exit statuses, and find all fields of the JSON output.
 
-RECORD=0.9 .venv/bin/pytest tests/promises/test_commands.py -m extended     writes commands-0.9.json
+RECORD=X.Y .venv/bin/pytest tests/promises/test_commands.py -m extended     writes commands-X.Y.json
 """
 
 import json
