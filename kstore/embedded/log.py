@@ -482,7 +482,7 @@ class Log(WritableLog):
 
     def close(self) -> None:
         """Writes the records of all open batches, and closes the log. If the log came from `Log.open`, it is also
-        flushed, and its directory is unlocked.
+        flushed, and its directory is unlocked. That waits for a compaction if deleted records are overdue for removal.
 
         The log is closed even if one of these steps fails, and it is safe to call `close` twice. Raises KstoreError if
         a batch could not be written, and KafkaStorageError if records could not be made durable.

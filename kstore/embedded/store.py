@@ -447,6 +447,7 @@ class LogStore(Closable):
 
     def close(self) -> None:
         """Flushes all logs and unlocks the directory, even if one step fails. It is safe to call `close` twice.
+        It waits for a compaction if deleted records are overdue for removal.
 
         Raises KstoreError if a batch could not be written, and KafkaStorageError if records could not be made durable.
         """

@@ -7,7 +7,6 @@ One thread at a time does it: the background thread, or a thread of the program 
 import logging
 import weakref
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from kstore._native.monitor import Monitor
@@ -57,7 +56,7 @@ class Tending(Guard):
         self._cleaning: CleaningWork | None = None
         # True once compaction is left to the closing thread. That must not wait for the background thread to finish one
         # and log the result, because a logging handler may close its log while it holds its lock.
-        self._is_taken_over = False
+        self._is_closing = False
 
     def forked(self) -> None:
         super().forked()
@@ -74,13 +73,17 @@ class Tending(Guard):
     def remove_late_records(self) -> None:
         """Removes the deleted records whose deadline has passed (section 7 of docs/guarantees.md).
 
-        This comes before `close`, because a short-lived program ends before its background thread gets that far. A
-        storage error is logged where it happens, and the next close tries again.
+        This comes before `close`, because a short-lived program ends before its background thread gets that far.
+        After an error, the next close tries again.
         """
-        self._is_taken_over = True
-        with suppress(KstoreError, OSError):
+        self._is_closing = True
+        try:
             if self.run_step(self._call_if_open, self._has_late_records) and not is_in_signal_handler():
                 self._tend(is_background=False, is_limited=True)
+        except KstoreError:
+            pass  # A storage error is logged where it happens.
+        except OSError as error:
+            logger.warning("%s: failed to remove deleted records before closing: %s", self.name, error)
 
     def _has_late_records(self) -> bool:
         if not self.logs.has_cleaner:
@@ -89,7 +92,7 @@ class Tending(Guard):
         return any(self.logs.cleaner.has_late_records(log, now_ms) for log in self.logs.logs.values())
 
     def _should_background_leave(self) -> bool:
-        return self._is_taken_over or is_exiting()
+        return self._is_closing or is_exiting()
 
     def _tend(self, *, is_background: bool, is_limited: bool) -> None:
         def tend() -> None:

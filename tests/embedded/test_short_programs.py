@@ -149,6 +149,16 @@ def test_ctrl_c_ends_the_compaction_of_a_close_and_the_log_is_closed(tmp_path, l
     assert not has_secret(tmp_path / "table")
 
 
+def test_close_logs_that_it_could_not_remove_late_records(late_table, monkeypatch, caplog):
+    def fail(*_):
+        raise OSError("unreadable holds")
+
+    log = late_table()
+    monkeypatch.setattr(type(log._owner), "_has_late_records", fail)
+    log.close()
+    assert "failed to remove deleted records before closing: unreadable holds" in caplog.text
+
+
 def test_close_takes_a_compaction_over_from_the_background_thread(tmp_path, late_table, monkeypatch, caplog):
     """That thread would wait for the lock of the handler, which `logging.shutdown` holds while it closes a log."""
     caplog.set_level(logging.INFO, "kstore")
@@ -157,7 +167,7 @@ def test_close_takes_a_compaction_over_from_the_background_thread(tmp_path, late
 
     def wait_for_close():
         has_begun.set()
-        eventually(lambda: logs and logs[0]._owner._is_taken_over)
+        eventually(lambda: logs and logs[0]._owner._is_closing)
 
     before_first_slice(monkeypatch, wait_for_close)
     logs.append(late_table())
