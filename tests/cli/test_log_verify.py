@@ -6,6 +6,8 @@ from pathlib import Path
 import pytest
 
 import kstore as library
+from kstore.embedded.verifying.findings import CHANGED
+from kstore.embedded.verifying.partition_check import PartitionCheck
 from tests.cli.run import Kstore, Ran
 from tests.embedded.verifying.test_checks import DAMAGE, rewrite, segments, write_directory
 from tests.log.build import batch
@@ -54,6 +56,14 @@ def test_notice_fails_only_with_strict(kstore: Kstore, tmp_path: Path) -> None:
     (tmp_path / "events" / "notes.txt").touch()
     assert kstore("log", "verify", tmp_path / "events").status == 0
     assert kstore("log", "verify", tmp_path / "events", "--strict").status == 1
+
+
+def test_segment_that_could_not_be_checked_is_no_success(
+    kstore: Kstore, data: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(PartitionCheck, "run", lambda check: check.findings.note("0.log", CHANGED, "was replaced"))
+    ran = kstore("log", "verify", data / "topic-0")
+    assert (ran.status, ran.out.splitlines()[-1].partition(":")[0]) == (1, "INCOMPLETE, 1 notice")
 
 
 def test_text_output_shortens_many_findings(kstore: Kstore, data: Path) -> None:

@@ -1,7 +1,7 @@
 """Errors of a command: one line that says what to do, and an exit status for scripts.
 
 0  success; for `log verify`: no damage
-1  refused, failed or timed out; for `log verify`: damage was found
+1  refused, failed or timed out; for `log verify`: damage was found, or the check is incomplete
 2  wrong command line, or a file or directory that cannot be read
 """
 

@@ -4,13 +4,17 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Literal, NamedTuple
 
+# The code of the notice for a file that could not be checked.
+CHANGED = "changed"
+
 
 class Finding(NamedTuple):
     """One result of `verify`, as a named tuple."""
 
     severity: Literal["damage", "notice"]
     """Damage means that data is unreadable, lost, duplicated or cannot be found. A notice describes something that is
-    unusual but harmless, for example a left-over file that the next start removes."""
+    unusual but harmless, for example a left-over file that the next start removes. The exception is the
+    notice "changed", which means that its file could not be checked."""
     code: str
     """The kind of finding, such as "crc". See [the list of codes](../failures/damage.md#codes-of-findings)."""
     file: str
@@ -32,6 +36,7 @@ class Findings:
     def __init__(self) -> None:
         self.damage = 0
         self.notices = 0
+        self.is_complete = True
         self.checked: Counter[str] = Counter()
 
     def damaged(self, file: str, code: str, message: str, position: int | None = None) -> None:
@@ -45,6 +50,8 @@ class Findings:
             self.damage += 1
         else:
             self.notices += 1
+        if finding.code == CHANGED:
+            self.is_complete = False
 
     def end_of_file(self, file: str) -> None:
         """Called after the check of a file that can have many findings."""

@@ -25,7 +25,7 @@ from kstore.embedded.verifying.files import (
     read_small_file,
     txn_index_entries,
 )
-from kstore.embedded.verifying.findings import BufferedFindings, Finding, Findings
+from kstore.embedded.verifying.findings import CHANGED, BufferedFindings, Finding, Findings
 from kstore.embedded.verifying.progress import Progress
 from kstore.embedded.verifying.segment_check import LogCheck, SegmentCheck, Situation
 from kstore.errors import CorruptRecordError
@@ -386,5 +386,5 @@ def _unsettled_segments(before: set[tuple[str, int]], after: set[tuple[str, int]
 def _unless_unsettled(unsettled: set[int], finding: Finding) -> Finding:
     if finding.is_damage and offset_of(os.path.basename(finding.file)) in unsettled:
         text = "could not be checked, because the running broker kept replacing files; check it again later"
-        return Finding("notice", "changed", finding.file, None, text)
+        return Finding("notice", CHANGED, finding.file, None, text)
     return finding

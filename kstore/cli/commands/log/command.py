@@ -129,8 +129,8 @@ def add_commands(commands: Commands) -> None:
         description=(
             "Checks a log directory or a partition: its CRCs, offsets, epochs, sequences, indexes, snapshots,"
             " checkpoints\nand leftover files. It changes nothing, so you can run it while a broker is using the"
-            " directory.\nExit status: 0 no damage, though there may be notices; 1 damage was found; 2 a path cannot"
-            " be read."
+            " directory.\nExit status: 0 no damage, though there may be notices; 1 damage was found, or a file kept"
+            " changing;\n2 a path cannot be read."
         ),
         examples=VERIFY_EXAMPLES,
     )
@@ -426,7 +426,7 @@ def run_verify(options: argparse.Namespace) -> int:
                 findings = print_check(check, as_json=options.json, quiet=options.quiet)
     except OSError as error:
         raise UsageError(f"{error.filename or 'reading'}: {error.strerror or error}") from error
-    return FAILED if findings.damage or (options.strict and findings.notices) else 0
+    return FAILED if findings.damage or not findings.is_complete or (options.strict and findings.notices) else 0
 
 
 def run_repair(options: argparse.Namespace) -> int:

@@ -70,7 +70,8 @@ def print_summary(findings: Findings, total: int, *, as_json: bool) -> None:
         row = {"type": "summary", **counts, "bytes": total, "damage": findings.damage, "notices": findings.notices}
         print_json(row)
         return
-    verdict = f"{findings.damage} DAMAGED" if findings.damage else "sound"
+    without_damage = "sound" if findings.is_complete else "INCOMPLETE"
+    verdict = f"{findings.damage} DAMAGED" if findings.damage else without_damage
     notices = f", {count_text(findings.notices, 'notice')}" if findings.notices else ""
     counts_text = ", ".join(count_text(findings.checked[name], noun) for name, noun in COUNTED)
     sys.stdout.write(f"{verdict}{notices}: {counts_text}, {size_text(total)}\n")
