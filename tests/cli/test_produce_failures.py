@@ -369,17 +369,39 @@ ROW = {"partition": 0, "offset": 0, "timestamp": 1, "key": "k", "value": "v", "h
     ("kind", "content", "named"),
     [
         ("csv", f"{HEADER},note\n0,0,1,k,v,,,,checked\n", "no field 'note'"),
+        ("csv", "partition,offset,key,value\n0,0,k,v\n", "lacks a field"),
+        ("csv", f"{HEADER}\n0,first,1,k,v,,,\n", "invalid partition or offset"),
         ("csv", f"{HEADER.title()}\n0,0,1,k,v,,,\n", "no field 'Partition'"),
         ("csv", f"{HEADER.replace('offset', 'position')}\n0,0,1,k,v,,,\n".replace(",", ";"), "no field 'position'"),
         ("json", json.dumps({"note": 1} | ROW), "no field 'note'"),
         ("json", json.dumps(ROW).replace("value", "body"), "no field 'body'"),
     ],
 )
-def test_edited_export_gets_a_warning(capsys, kind, content, named):
-    _, (first,) = read(content.encode(), f"-i {kind}")
-    assert f"looks like an export, but an export has {named}" in first.record.warnings[0]
+def test_edited_export_is_refused_unless_its_rows_are_meant_as_values(capsys, kind, content, named):
+    with pytest.raises(UsageError, match=f"input, line .: looks like an export, but .*{named}.*--as-values"):
+        list(read(content.encode(), f"-i {kind}"))
+    _, (first,) = read(content.encode(), f"-i {kind} --as-values")
+    assert (first.record.key, first.record.warnings) == (None, ())
+    assert {"k", "v"} <= set(map(str, json.loads(first.record.value).values()))
     list(read(content.encode(), ""))
     assert "--input-format" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("kind", "content"), [("csv", f"{HEADER}\n0,0,1,k,v,,,\n"), ("json", json.dumps(ROW))])
+def test_rows_of_an_intact_export_can_be_written_as_values(kind, content):
+    _, (first,) = read(content.encode(), f"-i {kind} --as-values --key-field offset")
+    assert (first.record.key, json.loads(first.record.value)["key"]) == (b"0", "k")
+
+
+@pytest.mark.parametrize("others", ["", "-i lines", "-i csv --json", "-i csv --keep-partitions"])
+def test_as_values_is_refused_where_it_has_no_meaning(kstore, others):
+    ran = kstore("produce", "t", "--as-values", *others.split())
+    assert (ran.status, "--as-values needs" in ran.err) == (2, True)
+
+
+def test_log_of_requests_is_not_taken_for_an_edited_export():
+    _, (first,) = read(b'{"id": 1, "timestamp": 2, "key": "k", "headers": {}, "payload": "p"}', "-i json")
+    assert (json.loads(first.record.value)["id"], first.record.warnings) == (1, ())
 
 
 def test_ordinary_table_with_a_timestamp_and_a_value_gets_no_warning():

@@ -68,6 +68,11 @@ def add_commands(commands: Commands) -> None:
     )
     parser.add_argument("--key-field", metavar="NAME", help="with csv or json: the column or field to use as the key")
     parser.add_argument(
+        "--as-values",
+        action="store_true",
+        help="with csv or json: write each whole row as a value, even if it looks like a record of an export",
+    )
+    parser.add_argument(
         "--delimiter",
         type=delimiter,
         metavar="CHARACTER",
@@ -138,6 +143,8 @@ def check(options: argparse.Namespace) -> None:
         raise UsageError("--new-timestamps needs --json or an export, because other records have no timestamps")
     if options.key_field is not None and (not has_fields or options.json or options.key is not None):
         raise UsageError("--key-field needs --input-format csv or json, and cannot be used with --json or --key")
+    if options.as_values and (not has_fields or options.json or options.keep_partitions):
+        raise UsageError("--as-values needs --input-format csv or json, without --json or --keep-partitions")
     if (options.delimiter or options.columns or options.has_header) and options.input_format != "csv":
         raise UsageError("--delimiter, --columns and --has-header need --input-format csv")
     if has_fields and options.key_separator:

@@ -38,7 +38,14 @@ DEFAULT_LIMITS = Limits()
 AS_VALUE = (
     "all fields together are written as the value; add --json to use them as the key, value and headers of the record"
 )
-NOT_RESTORED = "each whole row is written as a plain value, and its key, headers and timestamp are not restored"
+EDITED_EXPORT = (
+    "restore the fields of the export to write its keys, headers and timestamps, or add --as-values to write each whole"
+    " row as a value"
+)
+INCOMPLETE_EXPORT = (
+    "looks like an export, but lacks a field or has an invalid partition or offset; add --json to use its key, value"
+    " and headers, or --as-values to write each whole row as a value"
+)
 EMPTY_CELL = (
     'the value is empty, which would delete the key in a compacted topic; write "" for empty text, or send a tombstone'
     ' as JSON with "value": null'
@@ -141,7 +148,7 @@ def _of_csv(lines: Iterator[str], source: str, options: argparse.Namespace, long
         with naming_errors(where := Place(source, numbers[0], numbers[-1])):
             if was_export and not (options.json or is_export(row)):
                 raise ValueError("the partition and the offset of an export must be whole numbers")
-            was_export = is_export(row)
+            was_export = not options.as_values and is_export(row)
             is_record = options.json or was_export
             fields = _record_fields(row) if is_record else {name: cell or "" for name, cell in row.items()}
             record = _record_of_item(fields, options)
@@ -181,25 +188,25 @@ def _of_json(lines: Iterator[str], source: str, options: argparse.Namespace, lon
 def _record_of_item(item: object, options: argparse.Namespace) -> RecordToSend:
     """An item is a whole record in an export and with --json, and otherwise a value. Raises ValueError."""
     fields, key_field = item if isinstance(item, dict) else {}, options.key_field
-    if options.json or is_export(fields):
+    if options.json or (not options.as_values and is_export(fields)):
         if key_field is not None:
             raise ValueError("an export has its own keys: leave out --key-field")
         return record_to_send(item)
     if options.keep_partitions:
         raise ValueError("is not a record of an export, so --keep-partitions needs --json")
+    warnings = () if options.as_values else _check_plain_row(tuple(fields))
     if key_field is not None and key_field not in fields:
         raise ValueError(f"has no field {key_field!r}; its fields are {list(fields)!r:.200}")
     key = parse_bytes({"key": fields.get(key_field)}, "key")
-    return RecordToSend(key, json_text(item).encode(), [], warnings=_doubts(tuple(fields)))
+    return RecordToSend(key, json_text(item).encode(), [], warnings=warnings)
 
 
 @lru_cache(16)
-def _doubts(names: tuple[str, ...]) -> tuple[str, ...]:
-    """The warnings for a row with these fields that becomes a value."""
-    if has_record_fields(names) and ("key" in names or "offset" in names):
-        return (AS_VALUE,)
-    if not resembles_export(names):
-        return ()
-    unknown = [name for name in names if name not in ALL_FIELDS and name not in KCAT_FIELDS]
-    difference = f"an export has no field {unknown[0]!r:.60}" if unknown else "it lacks a field"
-    return (f"this looks like an export, but {difference}; {NOT_RESTORED}",)
+def _check_plain_row(names: tuple[str, ...]) -> tuple[str, ...]:
+    """The warnings for a row with these fields that becomes a value. Raises ValueError for an edited export."""
+    if resembles_export(names) and any(name.strip().lower() in ("partition", "offset") for name in names):
+        unknown = [name for name in names if name not in ALL_FIELDS and name not in KCAT_FIELDS]
+        if not unknown:
+            raise ValueError(INCOMPLETE_EXPORT)
+        raise ValueError(f"looks like an export, but an export has no field {unknown[0]!r:.60}; {EDITED_EXPORT}")
+    return (AS_VALUE,) if has_record_fields(names) and ("key" in names or "offset" in names) else ()
