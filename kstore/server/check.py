@@ -17,6 +17,7 @@ from kstore.cluster.topic_changes import TopicSize
 from kstore.errors import ConfigError
 from kstore.log.dirs.contents import partitions_in, refuse_single_log
 from kstore.log.dirs.log_dirs import LogDirs
+from kstore.log.dirs.mounts import refuse_unmounted
 from kstore.log.file_table import LOCK_FILE, PARTITION_METADATA
 from kstore.log.storage.checkpoint_file import read_file
 from kstore.log.storage.directory import LOG_SUFFIX
@@ -70,6 +71,7 @@ def check_start(config: ServerConfig, metrics_at: tuple[str, int] | None, topics
 
 def check_usable(path: str) -> None:
     """Raises OSError unless this user can lock the directory, or create it."""
+    refuse_unmounted(path)
     existing = os.path.abspath(path)
     while not os.path.lexists(existing):
         existing = os.path.dirname(existing)

@@ -18,6 +18,7 @@ BINDS_HELD_ADDRESS = True
 HAS_POLLER = True
 JOINS_REAL_CLUSTERS = True
 MEMORY_DIRECTORY = "/dev/shm"
+MOUNT_TABLE = "/proc/self/mounts"
 DIRECT_READS = os.O_DIRECT
 # A Python that was built for an old glibc, such as some of conda's, lacks these two in `os`.
 SEEK_DATA, SEEK_HOLE = 3, 4

@@ -22,6 +22,7 @@ from kstore.embedded.process.locks import try_flock
 from kstore.errors import BackupError
 from kstore.log.dirs.contents import partitions_in
 from kstore.log.dirs.dir_lock import is_locked
+from kstore.log.dirs.mounts import refuse_unmounted
 from kstore.log.file_table import BACKUP_FILE, LOCK_FILE, is_desktop_file
 from kstore.log.storage.checkpoint_file import fsync_directory, replace_file
 
@@ -57,6 +58,7 @@ class Target:
             yield
 
     def _check_place(self) -> None:
+        refuse_unmounted(self.path)
         if os.path.ismount(self.path):
             raise BackupError(f"{self.path} is a mount point, which cannot be replaced: name a directory inside it")
         with suppress(OSError):

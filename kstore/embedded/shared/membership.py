@@ -40,6 +40,7 @@ from kstore.embedded.shared.member_options import MemberOptions, Subject
 from kstore.errors import ConfigError
 from kstore.late_imports import hold_across_forks
 from kstore.log.dirs.dir_lock import holder_of, in_use, pid_in, process_number
+from kstore.log.dirs.mounts import refuse_unmounted
 from kstore.log.file_table import APPENDS_FILE, LOCK_FILE, SHARED_FILE
 from kstore.log.storage.checkpoint_file import fsync_directory
 
@@ -71,6 +72,10 @@ class Membership:
 
     def open(self) -> None:
         """Raises DirectoryInUseError if the directory has an exclusive owner, ConfigError."""
+        try:
+            refuse_unmounted(self._root)
+        except OSError as error:
+            raise ConfigError(f"{self._root}: {error.strerror}") from error
         if not os.path.isdir(self._root):
             make_log_directory(self._root)
             fsync_directory(os.path.dirname(self._root))

@@ -14,6 +14,7 @@ from kstore._native.storage.new_files import make_log_directory
 from kstore.errors import ConfigError
 from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties, write_meta_properties
+from kstore.log.dirs.mounts import refuse_unmounted
 from kstore.log.file_table import INCARNATION_FILE, META_PROPERTIES
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.log_dir import LogDir
@@ -76,6 +77,7 @@ class LogDirs:
         log_dir.fail("opening the log directory", error)
 
     def _create_directory(self, path: str) -> None:
+        refuse_unmounted(path)
         if not os.path.isdir(path):
             make_log_directory(path)
             fsync_directory(os.path.dirname(path))

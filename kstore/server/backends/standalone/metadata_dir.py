@@ -21,6 +21,7 @@ from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.dirs.log_dirs import LogDirs
 from kstore.log.dirs.manager import IsStray, LogManager
 from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties, write_meta_properties
+from kstore.log.dirs.mounts import refuse_unmounted
 from kstore.log.dirs.strays import NEW_LOG
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.directory import LOG_SUFFIX, parse_partition_dir_name
@@ -51,6 +52,7 @@ def open_metadata(
     path, log_dir = _find_place(config, logs)
     lock = found = None
     if log_dir is None:
+        refuse_unmounted(path)
         if not os.path.isdir(path):
             make_log_directory(path)
             fsync_directory(os.path.dirname(path))

@@ -13,6 +13,7 @@ from itertools import chain
 from kstore.errors import ConfigError
 from kstore.extras import START_SCRIPT
 from kstore.log.dirs.meta_properties import read_meta_properties
+from kstore.log.dirs.mounts import IN_MEMORY, innermost, read_mount_points
 from kstore.log.file_table import META_PROPERTIES
 from kstore.server.config.properties_file import Property
 
@@ -23,7 +24,6 @@ OTHER_DEFAULTS = {
     "/tmp/kraft-combined-logs": ("/tmp/kraft-combined-logs",),
     "/bitnami/kafka/data": ("/bitnami", "/bitnami/kafka", "/bitnami/kafka/data"),
 }
-IN_MEMORY = ("tmpfs", "ramfs")
 # The image apache/kafka has this id without CLUSTER_ID, and would not take back a directory with another one.
 DEFAULT_CLUSTER_ID = "5L6g3nShT-eMCtK--X86sw"
 
@@ -108,7 +108,7 @@ def _defaults_with_data(root: str) -> list[str]:
 
 def _mount_point_of(path: str, root: str) -> str | None:
     """None for the container's own file system."""
-    return max((each for each in _mount_points(root) if f"{path}/".startswith(f"{each}/")), key=len, default=None)
+    return innermost(_mount_points(root), path)
 
 
 def _anonymous_volumes(root: str) -> set[str]:
@@ -122,9 +122,4 @@ def _anonymous_volumes(root: str) -> set[str]:
 
 
 def _mount_points(root: str, without: Sequence[str] = ()) -> set[str]:
-    try:
-        with open(f"{root}/proc/self/mounts", errors="replace") as file:
-            rows = (line.split(" ") for line in file)
-            return {root + path.replace(r"\040", " ") for _, path, kind, *_ in rows if kind not in without}
-    except OSError:
-        return set()
+    return {root + path for path in read_mount_points(f"{root}/proc/self/mounts", without)}
