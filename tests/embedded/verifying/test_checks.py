@@ -137,11 +137,24 @@ def test_running_killed_and_stopped_broker_have_no_damage(start_kstore: StartKst
     assert checked(server.log_directory)["records"] >= 3000
     server.kill()
     found = verify(server.log_directory)
-    assert codes(found) == []
+    # The kill may have come between the creation of a snapshot and its write. The next test has that case.
+    assert codes([each for each in found if each.code != "snapshot" or Path(each.file).stat().st_size]) == []
     server.start()
     server.stop()
     found = verify(server.log_directory)
     assert found == []
+
+
+def test_start_clears_a_snapshot_whose_write_a_kill_has_interrupted(start_kstore: StartKstore, tmp_path: Path) -> None:
+    server = start_kstore(tmp_path / "server")
+    fill(server.bootstrap, 10)
+    server.kill()
+    (server.log_directory / "filled-0" / f"{10:020d}.snapshot").write_bytes(b"")
+    assert codes(verify(server.log_directory)) == ["snapshot"]
+    server.start()
+    assert codes(verify(server.log_directory)) == []
+    server.stop()
+    assert verify(server.log_directory) == []
 
 
 def test_compacted_log_has_no_damage(tmp_path: Path) -> None:
