@@ -25,7 +25,7 @@ from tests.lab.cluster import JAVA, Cluster
 pytestmark = pytest.mark.timeout(1800)
 
 # The last release.
-OLD_COMMIT, OLD_VERSION = "48a57197", "0.8.0"
+OLD_COMMIT, OLD_VERSION = "8d1d89d8", "0.9.0"
 UPGRADE_SEGMENTS = "kafka-logs/upgrade-*[0-9]/*.log"  # not those of moved replicas, which end with -delete
 MONITORING = ROOT / "deploy/monitoring"
 RULES = yaml.safe_load((MONITORING / "alerts.yml").read_text())["groups"][0]["rules"]
