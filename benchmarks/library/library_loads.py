@@ -22,11 +22,7 @@ RECORDS = 4000
 # 128 KiB of records, so it includes the periodic work of such a log.
 WARM_UP_FLUSHES = 20
 FLUSHES = 800
-# As `flush_messages`, it has the effect of `durable=False`, which release 0.8 does not know.
-NEVER = 2**63 - 1
-SCRIPT = (
-    "import kstore; log = kstore.Log.open({!r}, shared={}, flush_messages=2**63 - 1); log.append(b'x'); log.close()"
-)
+SCRIPT = "import kstore; log = kstore.Log.open({!r}, shared={}, durable=False); log.append(b'x'); log.close()"
 
 # The seconds that the measured work of this process has spent on something else than its subject.
 unmeasured_s: list[float] = []
@@ -46,7 +42,7 @@ def cpu_of_children() -> float:
 
 
 def open_log(path: str, **options: Any) -> Any:
-    return kstore.Log.open(path, **{"flush_messages": NEVER} | options)
+    return kstore.Log.open(path, durable=options.get("flush_messages") == 1, **options)
 
 
 def warm_log(path: str, **options: Any) -> Any:
