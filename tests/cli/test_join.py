@@ -120,7 +120,8 @@ def test_clients_lose_nothing_through_power_cuts_in_the_join_and_the_rebalance(k
         with WireClient(first.port) as client:
             create_topic(client, "records", PARTITIONS)
             create_topic(client, "orders", 2, {"min.insync.replicas": "1"})
-        clients, address = Clients(first.bootstrap), ("-b", first.bootstrap)
+        # The broker is down during all attempts to join, which take minutes in the long form.
+        clients, address = Clients(first.bootstrap, patience_s=amount(120, long=900)), ("-b", first.bootstrap)
         with clients.running():
             clients.wait_for_progress(chance)
             before = status_of(kstore, first)

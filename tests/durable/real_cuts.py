@@ -28,7 +28,10 @@ QUICK = {"reconnect.backoff.ms": 20, "reconnect.backoff.max.ms": 50, "retry.back
 class Clients:
     """They outlive the broker, so a lost record shows as an offset that is acknowledged twice, or read with a gap."""
 
-    def __init__(self, bootstrap):
+    def __init__(self, bootstrap, patience_s=WAIT_S):
+        """The producers wait for an absent broker for `patience_s`, which a broker limits to 900 s in a transaction."""
+        self._patience_s = patience_s
+        self._timeout_ms = max(300, patience_s) * 1000
         self.settings = {"bootstrap.servers": bootstrap, **QUICK, **NO_REBOOTSTRAP}
         self.stopping = threading.Event()
         self.acknowledged, self.committed, self.offset = [], [], 0
@@ -76,7 +79,8 @@ class Clients:
         def note(error, message):
             self.acknowledged.append(error or (message.partition(), message.offset(), message.value()))
 
-        producer, numbers = Producer(self.settings | {"enable.idempotence": True, "linger.ms": 2}), count()
+        own = {"enable.idempotence": True, "linger.ms": 2, "message.timeout.ms": self._timeout_ms}
+        producer, numbers = Producer(self.settings | own), count()
         while not self.stopping.is_set():
             while len(producer) < 30:
                 producer.produce("records", b"%0200d" % (number := next(numbers)), str(number), on_delivery=note)
@@ -84,7 +88,7 @@ class Clients:
         assert not producer.flush(WAIT_S)
 
     def transact(self):
-        producer = Producer(self.settings | {"transactional.id": "t", "transaction.timeout.ms": 300_000})
+        producer = Producer(self.settings | {"transactional.id": "t", "transaction.timeout.ms": self._timeout_ms})
         producer.init_transactions(WAIT_S)
         for number in count():
             if self.stopping.is_set():
@@ -92,12 +96,12 @@ class Clients:
             producer.begin_transaction()
             for partition in range(2):
                 producer.produce("orders", b"%d" % number, partition=partition)
-            assert not producer.flush(WAIT_S)
+            assert not producer.flush(self._patience_s)
             if number % 4:
-                producer.commit_transaction(WAIT_S)
+                producer.commit_transaction(self._patience_s)
                 self.committed.append(b"%d" % number)
             else:
-                producer.abort_transaction(WAIT_S)
+                producer.abort_transaction(self._patience_s)
 
     def commit(self):
         consumer, partition = Consumer(self.settings | {"group.id": "g"}), TopicPartition("records", 0)
