@@ -83,7 +83,8 @@ def test_every_point_has_what_was_acknowledged(tmp_path, monkeypatch, kind):
             count = len(history.sequences())
             wait_until(has_new_point, timeout=WAIT_S, what="a new point", interval=0.1)
 
-        faults = ["source", "backup", "store"] * amount(1, long=15)
+        # Each point is restored in full, so the time grows with the square of this number.
+        faults = ["source", "backup", "store"] * amount(1, long=5)
         with clients.running():
             for fault in chance.sample(faults, len(faults)):
                 wait_for_point()
