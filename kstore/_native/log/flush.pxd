@@ -42,6 +42,8 @@ cdef class FlushJobCore:
     cdef public int64_t obsolete_snapshot
     cdef public object sealed
     cdef public object snapshots
+    # The step that notes the flushed offset, or None.
+    cdef public object note
     cdef public object error
     cdef public bint is_writing
 

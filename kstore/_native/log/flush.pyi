@@ -1,10 +1,11 @@
 from abc import abstractmethod
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from enum import IntFlag
 
 from kstore._native.storage.file_records import FileRecords
 from kstore.log.partition.durability import Durability
 from kstore.log.partition.flush_job import FlushJob
+from kstore.log.partition.flush_note import Lowering
 from kstore.log.partition.leader_epoch import EpochWrite
 from kstore.log.partition.log_state import LogState
 from kstore.log.partition.partition_log import PartitionLog
@@ -37,12 +38,13 @@ class FlushJobCore:
     names: list[str]
     changes: int
     epochs: EpochWrite | None
-    checkpoints: Sequence[Replacement]
+    checkpoints: Sequence[Replacement | Lowering]
     truncated_segment: Segment | None
     cold_file: FileRecords | ColdEnds | None
     obsolete_snapshot: int
     sealed: Sequence[Segment]
     snapshots: Sequence[int]
+    note: Callable[[], None] | None
     error: OSError | None
     is_writing: bool
 

@@ -60,6 +60,8 @@ cdef class FlushJobCore:
                     self._replace_files()
                 if self.changes > durability.synced:
                     self._sync_names()
+                if self.note is not None:
+                    self.note()
             except OSError as error:
                 self._on_error(error)
 
@@ -134,6 +136,8 @@ def begin_flush(LogCore log not None, Scope scope=Scope.EVERYTHING):
         job.snapshots = state.snapshots.unsynced
         job.names += state.snapshots.take_unsynced()
         durability.on_names_changed()
+    if is_awaited and log.log_dir.is_in_cluster:
+        job.note = durability.flush_note.begin_raising(log.directory, end_offset)
     if durability.sealed:
         job.sealed, durability.sealed = durability.sealed, []
     if closing:

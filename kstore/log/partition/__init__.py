@@ -1,2 +1,3 @@
-"""The log of one partition, in dependency order: append, leader_epoch, retention, durability, load_options, gaps,
-known_loss, recovery, loading, log_state, flush_job, flush, rolling, log_reader, damage, intact_reads, partition_log."""
+"""The log of one partition, in dependency order: append, leader_epoch, retention, flush_note, durability,
+load_options, gaps, known_loss, recovery, loading, log_state, flush_job, flush, rolling, log_reader, damage,
+intact_reads, partition_log."""

@@ -7,6 +7,7 @@ directory is fsynced. So a change during a job is not lost, and two jobs do not 
 from enum import Enum, auto
 from threading import Lock
 
+from kstore.log.partition.flush_note import FlushNote, Lowering
 from kstore.log.segment.segment import Segment
 from kstore.log.storage.offset_checkpoint import Replacement
 
@@ -33,6 +34,7 @@ class Durability:
         "changes",
         "checkpoints",
         "end_offset",
+        "flush_note",
         "has_copy_mark",
         "has_stale_epochs",
         "has_tiered_note",
@@ -79,7 +81,8 @@ class Durability:
         # The segment of the last truncation, until it is synced. Appends wait for that.
         self.truncated_segment: Segment | None = None
         # Lowered checkpoints that a truncation waits for.
-        self.checkpoints: list[Replacement] = []
+        self.checkpoints: list[Replacement | Lowering] = []
+        self.flush_note = FlushNote()
 
     @property
     def is_blocking(self) -> bool:

@@ -762,7 +762,9 @@ class PartitionLog(LogState):
             )
         checkpoints = self.log_dir.checkpoints
         lowered = [checkpoints[name].begin_lowering(self.topic_partition, limit) for name, limit in limits.items()]
-        self._durability.checkpoints = [replacement for replacement in lowered if replacement is not None]
+        may_have_note = self.log_dir.is_in_cluster and end_offset < self.log_end_offset
+        note = self._durability.flush_note.begin_lowering(self.directory, end_offset) if may_have_note else None
+        self._durability.checkpoints = [step for step in (*lowered, note) if step is not None]
         if self._durability.checkpoints or self._durability.is_blocking:
             wait_for_disk(self, wait)
         if self.log_dir.journal is not None and self.log_dir.journal.request_void(self, void_offset):

@@ -1,0 +1,52 @@
+"""The note of the last direct flush of a replica, in `.kstore_recoveries` (rule complete-data).
+
+The journal shows where a log ended, but not after a direct flush, and the checkpoints are seconds old. Without the
+note, a killed broker would not notice that its last acknowledged batches are gone, and would lead without them.
+
+The note is not synced, so it is a lower bound of the log end. A truncation lowers it durably before it removes records.
+"""
+
+from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple
+
+from kstore.log.recoveries import FlushNotes, lower_flushed_offset
+from kstore.log.storage.files import Directory
+from kstore.model import LONG_MAX
+
+
+class Lowering(NamedTuple):
+    """The step of a flush job that lowers a note."""
+
+    run: Callable[[], None]
+
+
+class FlushNote:
+    """The owner of the log calls the public methods. Their results run in a flush job, one job at a time."""
+
+    __slots__ = ("_offset", "_truncations")
+
+    def __init__(self) -> None:
+        # The file has no higher offset.
+        self._offset = LONG_MAX
+        # The number of truncations that have begun.
+        self._truncations = 0
+
+    def begin_raising(self, directory: Directory, flushed_offset: int) -> Callable[[], None]:
+        """Returns the step that writes the note after a flush, unless a truncation has begun by then."""
+        return partial(self._raise, directory, flushed_offset, self._truncations)
+
+    def begin_lowering(self, directory: Directory, end_offset: int) -> Lowering | None:
+        """Returns the step that a truncation to `end_offset` has to wait for, if there is one."""
+        self._truncations += 1
+        return Lowering(partial(self._lower, directory, end_offset)) if end_offset < self._offset else None
+
+    def _raise(self, directory: Directory, flushed_offset: int, truncations: int) -> None:
+        # The offset rises first, so a truncation either sees it or is seen here.
+        self._offset = max(self._offset, flushed_offset)
+        if truncations == self._truncations:
+            FlushNotes().note(directory, flushed_offset, create=True)
+
+    def _lower(self, directory: Directory, end_offset: int) -> None:
+        lower_flushed_offset(directory.path, end_offset)
+        self._offset = end_offset
