@@ -218,8 +218,8 @@ security-test: peers ## TLS, logins and ACLs with all clients
 # stopped (build/sim); `make sim-story SEED=20017` tells one, `make sim-mutants` breaks the rules in turn.
 SEEDS ?= 20000:20400
 
-sim: $(VENV)/.test ## clusters in virtual time: SEEDS=a:b, TIERED=1, FLUSHING=1
-	$(BIN)/python -m tests.sim $(if $(TIERED),--tiered) $(if $(FLUSHING),--flushing) $(SEEDS)
+sim: $(VENV)/.test ## clusters in virtual time: SEEDS=a:b, TIERED=1, FLUSHING=1, OUTAGES=1
+	$(BIN)/python -m tests.sim $(if $(TIERED),--tiered) $(if $(FLUSHING),--flushing) $(if $(OUTAGES),--outages) $(SEEDS)
 
 year: $(VENV)/.test ## logs, brokers and clusters grow old in virtual time: SEEDS=a:b
 	KSTORE_YEAR_SEEDS=$(SEEDS) $(BIN)/pytest -q -n 2 --dist worksteal tests/aging
@@ -230,8 +230,8 @@ ordinary: $(VENV)/.test ## ordinary use of logs, stores and brokers with changin
 heal: $(VENV)/.test ## damages replicas, and kills them during the repair: SEEDS=a:b
 	KSTORE_HEAL_SEEDS=$(SEEDS) $(BIN)/pytest -q -n 3 --dist worksteal tests/damage/test_seeds.py
 
-sim-story: $(VENV)/.test ## prints one run of the simulator: SEED=n, TIERED=1, FLUSHING=1
-	$(BIN)/python -m tests.sim $(if $(TIERED),--tiered) $(if $(FLUSHING),--flushing) --story $(SEED)
+sim-story: $(VENV)/.test ## prints one run of the simulator: SEED=n, TIERED=1, FLUSHING=1, OUTAGES=1
+	$(BIN)/python -m tests.sim $(if $(TIERED),--tiered) $(if $(FLUSHING),--flushing) $(if $(OUTAGES),--outages) --story $(SEED)
 
 sim-mutants: $(VENV)/.test ## breaks the replication rules one by one
 	$(BIN)/python -m tests.sim.mutants $(RULES)

@@ -56,8 +56,10 @@ class PartitionImage(NamedTuple):
     offline_replicas: tuple[int, ...] = ()
     # ZooKeeper's transaction number of the last write of this state, -1 if unknown.
     mzxid: int = -1
-    # ISR member -> incarnation of its data when it joined, if known (kstore/log/dirs/incarnation.py).
+    # Present or former ISR member -> incarnation of its data when it joined, if known (kstore/log/dirs/incarnation.py).
     incarnations: Mapping[int, str] = {}
+    # Replica that has left the ISR -> partition epoch of the last state in which it was a member, if known.
+    former_isr: Mapping[int, int] = {}
 
     @property
     def settled_replica_count(self) -> int:

@@ -111,7 +111,7 @@ FILES = {
         KnownFile(
             INCARNATION_FILE,
             "in a cluster, proves that the broker has lost no records since it last registered",
-            "the broker is treated as after a crash of the machine. Under KRaft controllers, `.kafka_cleanshutdown`"
+            "the broker is treated as one that has lost data. Under KRaft controllers, `.kafka_cleanshutdown`"
             " also serves as proof",
         ),
         KnownFile(

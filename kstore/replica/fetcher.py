@@ -14,6 +14,7 @@ succeeds and frees space here too.
 
 import logging
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from itertools import islice
 from typing import NamedTuple
 
@@ -148,6 +149,8 @@ class Fetcher(FetcherCore):
         self.after_copy(partition, state)
         if partition.log.must_flush:
             self.require(state, Need.FLUSH)
+        if partition.unstamped_truncations:
+            self.require(state, Need.SYNC)
 
     def remove(self, topic_partition: TopicPartition) -> None:
         self.drop_state(topic_partition)
@@ -345,7 +348,8 @@ class Fetcher(FetcherCore):
     def truncate(self, partition: Partition, state: PartitionFetchState, data: FetchedPartition, now_ms: int) -> None:
         leader_end = EpochEndOffset(data.diverging_epoch, data.diverging_end_offset)
         try:
-            state.offset = partition.truncate_to_diverging(leader_end, now_ms=now_ms, wait=False)
+            with self._stamping_truncation(partition, state):
+                state.offset = partition.truncate_to_diverging(leader_end, now_ms=now_ms, wait=False)
         finally:
             state.is_copying = is_copying(partition)
         if state.last_truncation == (leader_end, state.offset):
@@ -357,6 +361,17 @@ class Fetcher(FetcherCore):
         self._session.on_error()  # The response is not used, and a leader sends its offsets only once in a session.
         partition.log.begin_again(offset, now_ms=now_ms, wait=False)
         state.offset = offset
+
+    @contextmanager
+    def _stamping_truncation(self, partition: Partition, state: PartitionFetchState) -> Iterator[None]:
+        """If records are removed in this context, the next fetch waits for a sync and a new stamp."""
+        end_offset = partition.log.log_end_offset
+        try:
+            yield
+        finally:
+            if partition.log.log_end_offset < end_offset:
+                partition.unstamped_truncations += 1
+                self.require(state, Need.SYNC)
 
     # --- waiting for the disk ---
 
@@ -502,7 +517,7 @@ class Fetcher(FetcherCore):
                     if state.reports_start:
                         # The fetch may put this replica into the ISR. Leaving it again would cancel a long wait.
                         self._shorten_waits(monotonic_ms)
-                elif not self._fit_to_bounds(partition, LogBounds(start, end), now_ms):
+                elif not self._fit_to_bounds(partition, state, LogBounds(start, end), now_ms):
                     state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
             except DiskWaitError:
                 # The next fetch finds again that the offset is out of range.
@@ -511,7 +526,7 @@ class Fetcher(FetcherCore):
                 self._retry_or_fail(partition, state, "truncation", error, monotonic_ms)
             state.offset = partition.log.log_end_offset
 
-    def _fit_to_bounds(self, partition: Partition, bounds: LogBounds, now_ms: int) -> bool:
+    def _fit_to_bounds(self, partition: Partition, state: PartitionFetchState, bounds: LogBounds, now_ms: int) -> bool:
         """Truncates a log that is ahead of the leader's, and restarts one that ends before the leader's log start.
         Returns False if the log does not change."""
         log = partition.log
@@ -523,7 +538,8 @@ class Fetcher(FetcherCore):
             bounds.end,
         )
         if bounds.end < log.log_end_offset:
-            log.truncate_to(bounds.end, now_ms=now_ms, wait=False)
+            with self._stamping_truncation(partition, state):
+                log.truncate_to(bounds.end, now_ms=now_ms, wait=False)
         elif bounds.start > log.log_end_offset:
             log.truncate_fully_and_start_at(bounds.start, now_ms=now_ms, wait=False)
         else:

@@ -64,7 +64,14 @@ class Partition(PartitionCore):
     (NO_LEADER). `leader_epoch` is the latest one from the controller. A leader that `awaits_epoch` accepts no records.
     """
 
-    __slots__ = ("adding", "is_adding", "leader_since_epoch", "may_be_elected", "replica_count")
+    __slots__ = (
+        "adding",
+        "is_adding",
+        "leader_since_epoch",
+        "may_be_elected",
+        "replica_count",
+        "unstamped_truncations",
+    )
 
     def __init__(self, log: PartitionLog) -> None:
         self.log = log
@@ -82,6 +89,8 @@ class Partition(PartitionCore):
         # The number of replicas without those. Until the metadata tells it, it limits no min ISR.
         self.replica_count = sys.maxsize
         self.awaits_epoch = False
+        # The number of truncations that the broker's stamp does not cover yet (rule newest-copy).
+        self.unstamped_truncations = 0
 
     # --- roles ---
 

@@ -5,21 +5,24 @@ Rolling upgrades depend on each mark: add one, and change none.
     question                        request       mark                          Kafka               kstore also
     the records at an offset        Fetch         rack READ_RACK                reads (KIP-392)     fails at damage
     the same, checked               Fetch         rack CHECK_RACK               reads               checks the segment
+    the records up to the log end   Fetch         rack TAIL_RACK                reads if committed  reads all
     the end of an epoch             Fetch         offset BEYOND_LOG_END         names a divergence  needs no Read
     do you have these tombstones?   Fetch         the same, and a log start     its high watermark  flushes up to there
     do your disks work?             ApiVersions   client id WATCHDOG_CLIENT     always responds     may give an error
     is this my latest connection?   markers       `marker_client_id`            takes all           refuses old ones
 
-The repair and `suspicions` ask the first two. The controller's `log_end_query` and `suspicions` ask the third, and
-`tombstone_guard`, `watchdog` and `other_brokers` the rest. A Fetch is a consumer's, which followers answer too.
+The repair and `suspicions` ask the first two, and `kraft/rebooted_logs` the third. The controller's `log_end_query` and
+`suspicions` ask the fourth, and `tombstone_guard`, `watchdog` and `other_brokers` the rest. A Fetch is a consumer's,
+which followers answer too.
 """
 
 import re
+from collections.abc import Mapping
 
 from kstore._native.batches.batch import HEADER_SIZE, RecordBatch, iter_batches
 from kstore._native.checks.sound_part import sound_part
 from kstore.errors import UnknownServerError
-from kstore.model import BEYOND_LOG_END, ZERO_UUID
+from kstore.model import BEYOND_LOG_END, ZERO_UUID, TopicPartition
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 from kstore.replica.partition import Partition
 
@@ -28,6 +31,8 @@ FETCH_VERSION = 17
 READ_RACK = ".kstore-read"
 # The read also fails until the segment has been checked.
 CHECK_RACK = ".kstore-check"
+# The read includes records above the high watermark.
+TAIL_RACK = ".kstore-tail"
 MAX_BYTES = 1 << 20
 WATCHDOG_CLIENT = "kstore-watchdog"
 MARKER_CLIENT = re.compile(r"broker-(\d{1,10})-transactions-(\d{1,19})-(\d{1,19})")
@@ -65,6 +70,48 @@ def read_request(
     )
     topic = FetchRequest.FetchTopic(topic_id=partition.log.topic_id or ZERO_UUID, partitions=[wanted])
     return FetchRequest(topics=[topic], rack_id=rack)
+
+
+def tail_of(partition: Partition) -> "FetchRequest.FetchPartition":
+    """Asks for the records that continue the log of this replica."""
+    return FetchRequest.FetchPartition(
+        partition=partition.topic_partition.partition,
+        current_leader_epoch=partition.leader_epoch,
+        fetch_offset=partition.log.log_end_offset,
+        last_fetched_epoch=partition.log.latest_epoch,
+        partition_max_bytes=MAX_BYTES,
+    )
+
+
+def fetch_request(
+    questions: Mapping[TopicPartition, "FetchRequest.FetchPartition"],
+    topic_ids: Mapping[TopicPartition, bytes],
+    *,
+    rack: str = "",
+    max_bytes: int = 1,
+) -> FetchRequest:
+    """One request with a question for each partition. It does not wait for records."""
+    topics: dict[bytes, list[FetchRequest.FetchPartition]] = {}
+    for key, question in questions.items():
+        topics.setdefault(topic_ids[key], []).append(question)
+    return FetchRequest(
+        max_wait_ms=0,
+        min_bytes=0,
+        max_bytes=max_bytes,
+        topics=[FetchRequest.FetchTopic(topic_id=topic_id, partitions=parts) for topic_id, parts in topics.items()],
+        rack_id=rack,
+    )
+
+
+def results_in(
+    response: FetchResponse, topic_ids: Mapping[TopicPartition, bytes]
+) -> dict[TopicPartition, "FetchResponse.PartitionData"]:
+    """The results in the response to a `fetch_request`, by partition."""
+    results = {
+        (topic.topic_id, each.partition_index): each for topic in response.responses for each in topic.partitions
+    }
+    found = ((key, results.get((topic_id, key.partition))) for key, topic_id in topic_ids.items())
+    return {key: result for key, result in found if result is not None}
 
 
 def result_in(response: FetchResponse) -> "FetchResponse.PartitionData":

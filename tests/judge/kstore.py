@@ -7,6 +7,7 @@ with KstoreServer(tmp_path / "data") as server:
 
 import os
 import sys
+import uuid
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -40,6 +41,9 @@ class KstoreServer(ServerProcess):
         self.environment = environment
         self.wrapper = wrapper
         self.options = options
+        self.boot_id: str | None = None
+        # It applies after a reboot.
+        self.clock_error_ms = 0
 
     @property
     def bootstrap(self) -> str:
@@ -54,7 +58,14 @@ class KstoreServer(ServerProcess):
             arguments = ["--data-dir", str(self.log_directory), "--port", str(self.port)]
             for key, value in self.overrides.items():
                 arguments += ["--override", f"{key}={value}"]
-        return [*self.wrapper, sys.executable, "-m", "kstore.server.main", *arguments, *self.options]
+        program = ["kstore.server.main"]
+        if self.boot_id is not None:
+            program = ["tests.judge.rebooted", self.boot_id, str(self.clock_error_ms)]
+        return [*self.wrapper, sys.executable, "-m", *program, *arguments, *self.options]
+
+    def reboot(self) -> None:
+        """Gives the next process another boot id, as after a power cut."""
+        self.boot_id = str(uuid.uuid4())
 
     def spawn_only(self) -> None:
         """Starts the process without waiting for its readiness, so that the caller can measure the start."""

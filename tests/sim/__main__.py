@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from tests.sim.kinds import FLUSHING, ORDINARY, TIERED, Kind
+from tests.sim.kinds import FLUSHING, ORDINARY, OUTAGES, TIERED, Kind
 from tests.sim.plan import Plan
 from tests.sim.shrink import shrink
 from tests.sim.world import Outcome
@@ -163,8 +163,9 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--shrink", action="store_true", help="tells the shortest story that fails as one seed does")
     parser.add_argument("--tiered", action="store_true", help="with tiered topics, and faults of their store")
     parser.add_argument("--flushing", action="store_true", help="with flushes, and power cuts of all brokers at once")
+    parser.add_argument("--outages", action="store_true", help="with machines that do not return as they were")
     options = parser.parse_args(arguments)
-    kind = TIERED if options.tiered else FLUSHING if options.flushing else ORDINARY
+    kind = TIERED if options.tiered else FLUSHING if options.flushing else OUTAGES if options.outages else ORDINARY
     options.state = options.state or kind.state_path
     first, _, behind = options.seeds.partition(":")
     seeds = range(int(first), int(behind) if behind else int(first) + 1)

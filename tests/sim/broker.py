@@ -73,6 +73,10 @@ class SimBroker:
         self.lives = 0
         # How often its machine has lost its power.
         self.losses = 0
+        # How far the clock of its machine is wrong after a reboot.
+        self.clock_error_ms = 0
+        # Why its last process has exited.
+        self.last_failure = ""
         directories = [world.disks.directory_of(self.name, each) for each in range(world.plan.log_dirs)]
         self._properties = {
             **PROPERTIES,
@@ -103,7 +107,7 @@ class SimBroker:
         self.lives += 1
         world = self.world
         process = self.process = Process(self.name)
-        process.clock_offset_ms = world.plan.clock_offset_ms(self.name)
+        process.clock_offset_ms = world.plan.clock_offset_ms(self.name) + self.clock_error_ms
         process.threads = Process(self.name)
         world.processes += [process, process.threads]
         world.network.started(self.name)
@@ -129,6 +133,7 @@ class SimBroker:
         except Exception as error:
             self.world.complain(f"{self.name} ends", error)
             raise
+        self.last_failure = why
         self.world.trace(f"{self.name} has ended: {why}")
         self._ended(power_lost=False)
         if self.is_wanted:
@@ -153,11 +158,10 @@ class SimBroker:
             self._ended(power_lost=False)
 
     def lose_power(self) -> int:
-        """Cuts the power of the machine, and returns the number of log bytes that are lost."""
+        """Cuts the power of the machine, which gets a new boot id. Returns the number of log bytes that are lost."""
         self.is_wanted = False
-        if not self.is_alive:
-            return 0
-        self._ended(power_lost=True)
+        if self.is_alive:
+            self._ended(power_lost=True)
         self.losses += 1
         return self.world.disks.lose_power(self.name, self.world.choose_disk)
 
@@ -169,7 +173,7 @@ class SimBroker:
             self.world.network.ended(part, power_lost=power_lost)
         client = self.world.wiring.client_of(process)
         if client is not None:
-            client.died()
+            client.died(has_closed_socket=not power_lost)
         if app is not None:
             listeners = getattr(app, "listeners", None)
             if listeners is not None:

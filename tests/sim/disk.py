@@ -108,6 +108,14 @@ class Disks:
             else:
                 del self.synced[path]
 
+    def mark_synced(self, name: str) -> None:
+        """Makes all files of a broker survive the next power loss, because they come from a snapshot."""
+        for path in Path(self.root, name).rglob("*"):
+            if path.name.endswith((LOG_SUFFIX, TXN_INDEX_SUFFIX)):
+                self.synced[str(path)] = path.stat().st_size
+            elif path.parent.name == JOURNAL_DIR:
+                self.journals[str(path)] = bytearray(path.read_bytes())
+
     def wipe(self, name: str) -> None:
         shutil.rmtree(os.path.join(self.root, name), ignore_errors=True)
 

@@ -66,6 +66,10 @@ class Faults:
             "elect preferred": self._elect_preferred,
         }
 
+    def add_kind(self, kind: str, inject: Callable[[Event, SimBroker], str | None]) -> None:
+        """Adds a fault that only some worlds have. `inject` describes it, or returns None if it does not apply."""
+        self._does[kind] = inject
+
     def apply(self, event: Event) -> None:
         if self._world.is_quiet or self._world.violation is not None:
             return
@@ -107,6 +111,10 @@ class Faults:
 
         self._world.later(seconds, over)
 
+    def mend_later(self, seconds: float, mend: Callable[[], None]) -> None:
+        """Keeps a fault active until `mend` has been called, after this time or at the end of all faults."""
+        self._for(seconds, mend)
+
     def mend_all(self) -> None:
         world = self._world
         while self._open:
@@ -120,6 +128,10 @@ class Faults:
     def calm_s(self) -> float:
         """The seconds since the last fault began or ended; 0 while a fault is active."""
         return 0.0 if self._open else self._world.loop.now - self._changed_at
+
+    @property
+    def is_without_outage(self) -> bool:
+        return not self._open
 
     def excuses(self, error: BaseException) -> bool:
         """Whether a logged error is an expected result of an injected disk failure."""

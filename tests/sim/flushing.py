@@ -1,7 +1,8 @@
 """Runs in which the brokers flush, as they do by default. A power cut is then no excuse for a missing record.
 
 All brokers may lose their power at once, and one of them its disk too. Further cuts follow the moments at which the
-journal is most likely to go wrong: a truncation, a new replica, and a replay. A report of a loss is a violation.
+journal is most likely to go wrong: a truncation, a new replica, and a replay. A report of a loss is a violation,
+unless that broker has lost its disk.
 """
 
 import logging
@@ -11,6 +12,7 @@ from collections.abc import Mapping
 from kstore.log.partition.partition_log import PartitionLog
 from tests.sim.broker import SimBroker
 from tests.sim.invariants import Violation
+from tests.sim.loop import PROCESS
 from tests.sim.plan import QUIET_AT_S, Event, Plan, plan_of
 from tests.sim.world import Outcome, World
 
@@ -42,7 +44,8 @@ class LossReports(logging.Handler):
         self._world = world
 
     def emit(self, record: logging.LogRecord) -> None:
-        if any(words in (message := record.getMessage()) for words in LOSS_REPORTS):
+        has_lost_disk = getattr(PROCESS.get(), "name", None) in self._world.judge.in_debt
+        if not has_lost_disk and any(words in (message := record.getMessage()) for words in LOSS_REPORTS):
             self._world.fail(f"a false alarm: {message}")
 
 

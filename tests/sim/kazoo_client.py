@@ -217,10 +217,13 @@ class SimKazooClient(KazooCalls):
         if not session.is_over:
             self._zookeeper.disconnected(session, heard_s_ago)
 
-    def died(self) -> None:
-        """The process has died. Its session expires after the session timeout."""
+    def died(self, *, has_closed_socket: bool = True) -> None:
+        """The process has died. Its session expires after the session timeout, which after a power cut counts from the
+        last ping."""
         if self._session is not None and self.state == KeeperState.CONNECTED:
-            self._lose_connection()
+            self._lose_connection(
+                0 if has_closed_socket else self._session.timeout_s / 3 * self._wiring.choose.random()
+            )
         self._is_stopped = True
         self.state = KeeperState.CLOSED
 

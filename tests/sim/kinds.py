@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.sim.flushing import FlushingWorld, flushing_plan_of
+from tests.sim.outages import OutageWorld, outage_plan_of
 from tests.sim.plan import Plan, plan_of
 from tests.sim.tiered.mixed import any_plan_of, world_of
 from tests.sim.world import Outcome, World
@@ -25,4 +26,5 @@ class Kind(NamedTuple):
 
 ORDINARY = Kind(plan_of, World, Path("build/sim/state.json"))
 FLUSHING = Kind(flushing_plan_of, FlushingWorld, Path("build/sim/flushing/state.json"))
+OUTAGES = Kind(outage_plan_of, OutageWorld, Path("build/sim/outages/state.json"))
 TIERED = Kind(any_plan_of, world_of, Path("build/sim/tiered/state.json"))

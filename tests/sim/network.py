@@ -197,6 +197,8 @@ class Network:
         self.slow: dict[str, float] = {}
         # Machines without power.
         self._off: set[str] = set()
+        # Machines that can open connections, but accept none.
+        self.closed_hosts: set[str] = set()
         loop.connect = self.connect
 
     # --- delays and cuts ---
@@ -303,4 +305,4 @@ class Network:
         return await made
 
     def _is_silent(self, one: str, other: str) -> bool:
-        return self.is_cut(one, other) or self.is_cut(other, one) or self.is_off(other)
+        return self.is_cut(one, other) or self.is_cut(other, one) or self.is_off(other) or other in self.closed_hosts

@@ -11,7 +11,7 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.page_cache_warmup import Warmup
 from kstore.replica.partition import Partition
 from kstore.server.context import Context
-from kstore.server.handlers.fetch import CopyReads, ReplicaSelector
+from kstore.server.handlers.fetch import CopyReads, ReplicaSelector, TailReads
 from kstore.server.responses.leader_hints import NodeEndpoint
 
 class FetchHandlerCore:
@@ -95,7 +95,7 @@ class FetchHandlerCore:
         """Counts sent bytes for that quota."""
 
     @abstractmethod
-    def selector_for(self, request: Request, payload: FetchPayload) -> ReplicaSelector | CopyReads | None:
+    def selector_for(self, request: Request, payload: FetchPayload) -> ReplicaSelector | CopyReads | TailReads | None:
         """The selector of a replica for a consumer that names its rack, if there is one."""
 
 class Fetch:

@@ -27,16 +27,13 @@ from kstore.cluster.controller.election import (
 )
 from kstore.cluster.controller.last_replica_standing import (
     IsrIntegrity,
-    LogEnd,
-    LogEndQuery,
-    elect_longest,
-    elect_longest_unclean,
     is_restored,
     isr_integrity,
-    must_wait_for_silent_replicas,
     needs_log_comparison,
+    next_former_isr,
     next_incarnations,
 )
+from kstore.cluster.controller.log_comparison import LogComparison, LogEnd, LogEndQuery, elect_longest_unclean
 from kstore.cluster.controller.log_end_tracker import LogEndTracker
 from kstore.cluster.controller.plan import Plan, StopReplica
 from kstore.cluster.controller.preferred_leaders import partitions_to_rebalance
@@ -315,8 +312,8 @@ class ControllerDecisions:
         *,
         min_isr: Mapping[str, int],
     ) -> Plan:
-        """Elects the longest logs of the partitions that await log ends, unless a silent replica may have acknowledged
-        records (rule last-replica-standing).
+        """Elects the most complete logs of the partitions that await log ends, unless a silent replica may have the
+        only copy of an acknowledged record (rule last-replica-standing).
 
         `min_isr` has min.insync.replicas by topic, and 0 if the topic allows unclean elections.
         """
@@ -326,19 +323,17 @@ class ControllerDecisions:
             if key not in self.log_ends.awaiting or partition is None or partition.leader_epoch != query.leader_epoch:
                 continue
             electable = self._live_replicas(key, partition).electable
-            if not electable <= query.replicas:
-                continue  # Another replica has returned, and a later query includes it.
             known = {id: end for id, end in ends.get(key, {}).items() if id in electable}
+            comparison = LogComparison(partition, known, self.image.brokers, min_isr.get(key.topic, 1))
+            if not electable <= query.replicas and not comparison.has_enough_witnesses:
+                continue  # Another replica has returned, and a later query includes it.
             self.log_ends.record_and_log(key, partition, known)
-            if self.log_ends.should_ask_again(key, silent=electable - known.keys()):
+            is_slow = self.log_ends.should_ask_again(key, silent=electable - known.keys())
+            if comparison.must_wait or (is_slow and not comparison.has_enough_witnesses):
                 continue
-            suspects = len(self._integrity(partition).suspect & electable)
-            if must_wait_for_silent_replicas(partition, known, suspects=suspects, min_isr=min_isr.get(key.topic, 1)):
-                continue
-            elected = elect_longest(partition, known, electable=electable)
-            if elected is not None:
+            if (elected := comparison.elect()) is not None:
                 writes[key] = elected
-        return self._plan(writes, "its log is the longest")
+        return self._plan(writes, "its log is the most complete")
 
     def has_silent_replicas(self) -> bool:
         """True while a live replica has not reported its log end."""
@@ -403,7 +398,7 @@ class ControllerDecisions:
             if ends is None:
                 raise EligibleLeadersNotAvailableError(f"{key} awaits the log ends of its replicas")
             known = {id: end for id, end in ends.items() if id in live.electable}
-            elected = elect_longest(partition, known, electable=live.electable)
+            elected = LogComparison(partition, known, self.image.brokers, min_isr=0).elect()
         if elected is None:
             elected = elect_longest_unclean(partition, ends or {}, electable=live.electable)
         if elected is None:
@@ -713,6 +708,7 @@ class ControllerDecisions:
             key: state._replace(
                 controller_epoch=self.epoch,
                 incarnations=next_incarnations(self.state(key), state, self.image.brokers),
+                former_isr=next_former_isr(self.state(key), state),
             )
             for key, state in writes.items()
         }

@@ -36,7 +36,7 @@ def next_state(
 
     The ISR is never empty (rule last-replica-standing): if all members have failed, all stay in it without a leader,
     and any of them may lead when it returns, because nothing was written meanwhile. Members that are `intact` come
-    first. None of them is elected while the partition `awaits_log_ends` (last_replica_standing.py).
+    first. None of them is elected while the partition `awaits_log_ends` (log_comparison.py).
     """
     if partition.partition_epoch < 0:
         return first_state(partition, electable=electable)

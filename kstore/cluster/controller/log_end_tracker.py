@@ -1,19 +1,19 @@
 """Log ends that replicas have reported, for partitions whose next leader depends on them.
 
-Used for partitions that await log ends (last_replica_standing.py), and for partitions that an administrator wants to
+Used for partitions that await log ends (log_comparison.py), and for partitions that an administrator wants to
 elect uncleanly.
 """
 
 import logging
 from collections.abc import Collection, Container, Mapping
 
-from kstore.cluster.controller.last_replica_standing import LogEnd
+from kstore.cluster.controller.log_comparison import LogEnd
 from kstore.cluster.image import PartitionImage
 from kstore.model import TopicPartition
 
 log = logging.getLogger(__name__)
 
-# A live replica that does not respond to this many log-end queries is treated as empty.
+# A live replica that does not respond to this many log-end queries is treated as if its broker were down.
 MAX_UNANSWERED_QUERIES = 5
 
 

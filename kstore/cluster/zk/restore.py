@@ -28,6 +28,7 @@ def restored_state(partition: PartitionImage, *, now_ms: int) -> PartitionImage:
         leader=NO_LEADER,
         leader_epoch=max(partition.leader_epoch + SKIPPED_EPOCHS, now_ms // 1000 - FIRST_SECOND),
         incarnations=dict.fromkeys(partition.isr, RESTORED),
+        former_isr={},
     )
 
 

@@ -63,6 +63,7 @@ PLAINTEXT = "PLAINTEXT"
 # Fields that only kstore writes.
 INCARNATION = "kstore_incarnation"
 ISR_INCARNATIONS = "kstore_isr_incarnations"
+FORMER_ISR = "kstore_former_isr"
 LOCK_IDS = "kstore_locks"
 
 INT32_MAX = 2**31 - 1
@@ -329,8 +330,8 @@ def _replicas(found: Mapping[str, Sequence[int]], *, minimum: int) -> dict[int, 
 
 
 def state_json(partition: PartitionImage) -> bytes:
-    """A partition's state, version 1. A Kafka controller drops the incarnations when it writes the state, so they are
-    unknown afterwards."""
+    """A partition's state, version 1. A Kafka controller drops the incarnations and the former ISR members when it
+    writes the state, so they are unknown afterwards."""
     found: JsonObject = {
         "controller_epoch": partition.controller_epoch,
         "leader": partition.leader,
@@ -342,6 +343,8 @@ def state_json(partition: PartitionImage) -> bytes:
         found["leader_recovery_state"] = partition.leader_recovery_state
     if partition.incarnations:
         found[ISR_INCARNATIONS] = {str(replica): partition.incarnations[replica] for replica in partition.incarnations}
+    if partition.former_isr:
+        found[FORMER_ISR] = {str(replica): epoch for replica, epoch in partition.former_isr.items()}
     return _dump(found)
 
 
@@ -359,6 +362,7 @@ def parse_state(path: str, data: bytes, *, version: int, replicas: tuple[int, ..
             leader_recovery_state=_number(found.get("leader_recovery_state") or 0, high=1),
             controller_epoch=_number(found["controller_epoch"], -1),
             incarnations=_incarnations(found.get(ISR_INCARNATIONS)),
+            former_isr=_former_isr(found.get(FORMER_ISR)),
         )
     except (KeyError, TypeError, ValueError) as error:
         raise CorruptMetadataError(f"znode {path} is not a valid partition state: {error!r}") from None
@@ -370,6 +374,13 @@ def _incarnations(found: object) -> dict[int, str]:
     if not isinstance(found, dict):
         return {}
     return {int(id): name for id, name in found.items() if id.isdecimal() and _incarnation(name)}
+
+
+def _former_isr(found: object) -> dict[int, int]:
+    """The order of the former members counts only as a whole, so one unreadable entry makes all of them unknown."""
+    if not isinstance(found, dict) or not all(id.isdecimal() and type(epoch) is int for id, epoch in found.items()):
+        return {}
+    return {int(id): epoch for id, epoch in found.items()}
 
 
 def _incarnation(found: object) -> str:

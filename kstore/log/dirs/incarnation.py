@@ -8,6 +8,9 @@ in the page cache. A new one starts
 - after a disk has failed,
 - if a log is missing, or has lost records.
 
+A crash of the machine loses nothing if the broker has flushed every record that it acknowledged. But a restored
+snapshot looks the same, so the broker then claims complete data only subject to a comparison with another replica.
+
 ZooKeeper gets the incarnation (rule last-replica-standing), and KRaft controllers get the epoch of its last
 registration (KIP-966). The epoch in `.kafka_cleanshutdown` counts even in a copy, because the controllers notice an old
 one. A start removes no proof before it has registered, unless it repairs a log: it then removes the proof first. So a
@@ -24,6 +27,8 @@ Each log directory has `.kstore_incarnation`, which Kafka ignores:
     closed=true          no record was written since a clean shutdown; it replaces `.kafka_cleanshutdown` in a start
     registration=...     the id that the process sent to KRaft controllers
     pending=true         the response to that registration is not stored yet
+    flushes=true         the process acknowledges no record before it is on the disk
+    uncompared=true      under KRaft, some logs have not been compared with another replica since a crash or a loss
     stores.starts=true   the process stores a log's start before it unlinks segments (rule start-before-unlink)
 """
 
@@ -33,6 +38,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from kstore.log.dirs.lineage import continue_lineage
 from kstore.log.dirs.meta_properties import parse_properties
 from kstore.log.dirs.stamp import NO_STAMP, begin_stamps, registration_id
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, INCARNATION_FILE, META_PROPERTIES
@@ -56,6 +62,9 @@ class Proof(NamedTuple):
     is_closed: bool = False
     registration: str = ""
     is_pending: bool = False
+    flushes: bool = False
+    # True if the proof holds only once the logs have been compared with those of another replica.
+    is_uncompared: bool = False
 
 
 class Claim(NamedTuple):
@@ -70,13 +79,18 @@ class Incarnation:
     """The judgement of one start: `keep`, load the logs, `judge`, register, `confirm`.
 
     A directory that fails in one of these steps goes offline. `lock_ids` are those of the directories, by path.
+    `flushes` is true for a broker that acknowledges no record before it is on the disk.
     """
 
-    def __init__(self, log_dirs: Sequence[LogDir], boot_id: str, lock_ids: Mapping[str, str]) -> None:
+    def __init__(
+        self, log_dirs: Sequence[LogDir], boot_id: str, lock_ids: Mapping[str, str], *, flushes: bool = False
+    ) -> None:
+        self._flushes = flushes
         self._log_dirs = log_dirs
         self._boot_id = boot_id
         self._lock_ids = lock_ids
         self._proofs: dict[LogDir, Proof] = {}
+        self._confirmed = Proof()
 
     def keep(self, known_stamp: int = NO_STAMP) -> None:
         """Reads the proofs, and stores those of a clean shutdown, because loading removes Kafka's file.
@@ -87,8 +101,8 @@ class Incarnation:
             try:
                 is_formatted = log_dir.failure is None and os.path.exists(f"{log_dir.path}/{META_PROPERTIES}")
                 # `rm -r *` leaves the files whose names begin with a dot.
-                self._proofs[log_dir] = self._keep(log_dir) if is_formatted else Proof()
-                log_dir.may_have_lost_pages = self._proofs[log_dir] == Proof()
+                proof = self._proofs[log_dir] = self._keep(log_dir) if is_formatted else Proof()
+                log_dir.may_have_lost_pages = proof == Proof() or (proof.is_uncompared and not proof.is_closed)
             except OSError as error:
                 self._proofs[log_dir] = Proof()
                 log_dir.fail("reading its incarnation", error)
@@ -105,7 +119,9 @@ class Incarnation:
         if marker is not None:
             # The epoch of the marker counts, because Kafka may have used the directory since.
             epoch = re.search(rb'"brokerEpoch": ?(\d{1,18})', marker)
-            proof = Proof(proof.incarnation, proof.directories, int(epoch[1]) if epoch else NO_EPOCH, is_closed=True)
+            proof = proof._replace(
+                broker_epoch=int(epoch[1]) if epoch else NO_EPOCH, is_closed=True, registration="", is_pending=False
+            )
             self._write(log_dir, proof)
         return proof
 
@@ -113,14 +129,27 @@ class Incarnation:
     def was_closed(self) -> bool:
         return all(each.is_closed for each in self._proofs.values())
 
-    def judge(self, *, has_loss: bool) -> Claim:
-        """To be called after loading. `has_loss` is true if the metadata shows that this broker has lost records."""
+    @property
+    def is_uncompared(self) -> bool:
+        """True if the machine has crashed, so that the logs may be older than they seem."""
+        return any(each.is_uncompared for each in self._proofs.values())
+
+    def judge(self, *, has_loss: bool, has_unflushed_topic: bool = False) -> Claim:
+        """Returns what this broker may claim. To be called after loading.
+
+        `has_loss` is true if the metadata shows that this broker has lost records, and `has_unflushed_topic` if the
+        settings of a topic turn its flushes off.
+        """
         if has_loss or any(each.failure is not None or each.has_lost_batches for each in self._log_dirs):
+            return self._fresh
+        if self.is_uncompared and has_unflushed_topic:
             return self._fresh
         proofs = list(self._proofs.values())
         # Directories that disagree were not used together.
         incarnations = {each.incarnation if each.directories == len(proofs) else "" for each in proofs}
         incarnation = (len(incarnations) == 1 and incarnations.pop()) or self._fresh.incarnation
+        if self.is_uncompared:
+            incarnation = continue_lineage(incarnation, self._fresh.incarnation)
         pending = next((each for each in proofs if each.is_pending), None)
         if pending is not None and all(each.registration == pending.registration for each in proofs):
             # The controllers may have that registration. They respond with its epoch if they get its id again.
@@ -137,18 +166,30 @@ class Incarnation:
                 sent = proof._replace(broker_epoch=claim.previous_epoch, registration=claim.registration)
                 self._write(log_dir, sent._replace(is_pending=True))
 
-    def confirm(self, claim: Claim, broker_epoch: int) -> None:
-        """Stores a registration that has succeeded. To be called before the first record is written."""
+    def confirm(self, claim: Claim, broker_epoch: int, *, is_uncompared: bool = False) -> None:
+        """Stores a registration that has succeeded. To be called before the first record is written.
+
+        With `is_uncompared`, later starts also have to compare their logs, until `confirm_comparison` is called.
+        """
         if claim.incarnation == self._fresh.incarnation and claim.previous_epoch == NO_EPOCH:
             log.info(
                 "new incarnation %s: records may be lost, because the machine crashed, a disk failed, or the"
                 " directories are new or have changed",
                 claim.incarnation,
             )
+        elif self.is_uncompared:
+            log.info("the machine has restarted, so each log is compared with another replica's before it leads")
         proof = Proof(claim.incarnation, len(self._log_dirs), broker_epoch, registration=claim.registration)
+        self._confirmed = proof._replace(flushes=self._flushes)
         for log_dir in self._log_dirs:
             log_dir.has_stored_starts = not log_dir.space.was_refused  # Loading has stored them.
-            self._write(log_dir, proof)
+            self._write(log_dir, self._confirmed._replace(is_uncompared=is_uncompared))
+
+    def confirm_comparison(self) -> None:
+        """Stores that no log awaits its comparison any more, unless a failure has ended the incarnation."""
+        if all(each.failure is None and os.path.exists(f"{each.path}/{INCARNATION_FILE}") for each in self._log_dirs):
+            for log_dir in self._log_dirs:
+                self._write(log_dir, self._confirmed)
 
     def _read(self, log_dir: LogDir, *, has_marker: bool) -> Proof:
         """Raises OSError."""
@@ -164,7 +205,11 @@ class Incarnation:
             log.warning("%s: invalid incarnation: %s", path, error)
             return Proof()
         if found.get("boot.id") != self._boot_id:
-            return proof._replace(registration="", is_pending=False) if has_marker or proof.is_closed else Proof()
+            proof = proof._replace(registration="", is_pending=False)
+            if has_marker or proof.is_closed:
+                return proof
+            # The lock id says nothing here, because a reboot may change the numbers of devices.
+            return proof._replace(is_uncompared=True) if proof.flushes else Proof()
         # Earlier versions wrote no lock id, and no epoch.
         return proof if found.get("lock.id") in (None, self._lock_ids.get(log_dir.path)) else Proof()
 
@@ -179,6 +224,8 @@ class Incarnation:
             "closed": str(proof.is_closed).lower(),
             "registration": proof.registration,
             "pending": str(proof.is_pending).lower(),
+            "flushes": str(proof.flushes).lower(),
+            "uncompared": str(proof.is_uncompared).lower(),
             "stores.starts": str(log_dir.has_stored_starts).lower(),
         }
         if log_dir.failure is None:
@@ -199,6 +246,8 @@ def _parse(found: Mapping[str, str]) -> Proof:
         found.get("closed") == "true",
         registration,
         bool(registration) and found.get("pending") == "true",
+        found.get("flushes") == "true",
+        found.get("uncompared") == "true",
     )
 
 

@@ -31,7 +31,7 @@ from kstore.log.segment.damaged_range import AwaitsRepairError, UnjudgedGapError
 from kstore.log.segment.page_cache_warmup import Warmup
 from kstore.model import BEYOND_LOG_END
 from kstore.replica.partition import Partition
-from kstore.replica.peer_questions import CHECK_RACK, READ_RACK
+from kstore.replica.peer_questions import CHECK_RACK, READ_RACK, TAIL_RACK
 from kstore.replica.read_replica import SELECTORS, Selector
 from kstore.server.access.actions import CLUSTER_ACTION, READ_TOPIC
 from kstore.server.context import Context
@@ -217,10 +217,12 @@ class FetchHandler(FetchHandlerCore):
 
     # --- reading from followers (KIP-392) ---
 
-    def selector_for(self, request: Request, payload: FetchPayload) -> "ReplicaSelector | CopyReads | None":
+    def selector_for(self, request: Request, payload: FetchPayload) -> "ReplicaSelector | CopyReads | TailReads | None":
         """The selector for a consumer that names its rack; None if it always reads from this broker."""
         if payload.rack_id in (READ_RACK, CHECK_RACK) and may_be_from_broker(self.context, request):
             return CopyReads(self.context, wants_check=payload.rack_id == CHECK_RACK)
+        if payload.rack_id == TAIL_RACK and may_be_from_broker(self.context, request):
+            return TailReads(self.context)
         name = self.context.config.replica_selector_class
         select = None if name is None else SELECTORS[name]
         if select is None:
@@ -235,6 +237,7 @@ class CopyReads:
     """Prepares the reads of `replica/peer_questions.py`. As a follower's, they need no Read and have no quota."""
 
     is_for_broker = True
+    reads_tail = False
 
     def __init__(self, context: Context, *, wants_check: bool) -> None:
         self._context = context
@@ -263,11 +266,31 @@ class CopyReads:
             raise AwaitsRepairError(f"offset {offset} of {log.topic_partition} is being checked")
 
 
+class TailReads:
+    """Prepares the reads with which a broker completes its log before it leads (rule compare-before-leading)."""
+
+    is_for_broker = reads_tail = True
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+
+    def redirect(self, wanted: FetchPartition) -> FetchResult | None:
+        """Returns a result with only the offsets of this log, if the other one ends below its start."""
+        partition = self._context.replicas.partitions.get((wanted.topic or "", wanted.partition))
+        if partition is None or wanted.topic_id != partition.log.topic_id:
+            return None
+        log = partition.log
+        if wanted.fetch_offset >= log.log_start_offset:
+            return None
+        partition.check_epoch(wanted.current_leader_epoch)
+        return FetchResult(wanted.partition, NONE, log.high_watermark, log.last_stable_offset, log.log_start_offset)
+
+
 class ReplicaSelector:
     """Sends consumers to a replica in their own rack, according to `replica.selector.class`."""
 
     __slots__ = ("_context", "_rack", "_racks", "_select")
-    is_for_broker = False
+    is_for_broker = reads_tail = False
 
     def __init__(self, context: Context, select: Selector, rack: str, racks: dict[int, str | None]) -> None:
         self._context = context

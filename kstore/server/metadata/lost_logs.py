@@ -4,6 +4,7 @@ import logging
 from collections.abc import Collection, Iterable, Mapping, Sized
 
 from kstore.cluster.image import PartitionImage, TopicImage
+from kstore.log.dirs.incarnation import Claim, Incarnation
 from kstore.log.dirs.manager import LogManager
 from kstore.model import TopicPartition
 
@@ -25,6 +26,19 @@ def lost_logs(logs: LogManager, topics: Iterable[TopicImage], *, may_join_isr: b
         if logs.node_id in state.replicas and is_missing(logs, key := TopicPartition(topic.name, index))
         if may_join_isr or key in logs.vanished or may_be_elected(state, logs.node_id)
     ]
+
+
+def judge_data(
+    incarnation: Incarnation, logs: LogManager, lost: Iterable[TopicPartition], *, has_lost_disk: bool = False
+) -> Claim:
+    """Returns what this broker may claim about its data, given the logs that are `lost`.
+
+    A power cut may take a log that no checkpoint has seen yet. That is not a loss, because the log is compared with
+    another replica's before it leads.
+    """
+    has_lost_log = any(key in logs.vanished or not incarnation.is_uncompared for key in lost)
+    has_unflushed_topic = any(each.config.flush_messages > 1 for each in logs.logs.values())
+    return incarnation.judge(has_loss=has_lost_log or has_lost_disk, has_unflushed_topic=has_unflushed_topic)
 
 
 def is_missing(logs: LogManager, key: TopicPartition) -> bool:

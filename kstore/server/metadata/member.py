@@ -27,5 +27,8 @@ class Member(Protocol):
     ) -> ResponseType:
         """Sends a request to the controller and returns its response. Raises BrokerUnreachableError."""
 
+    async def outdate_snapshots(self) -> None:
+        """Returns when the cluster would refuse an earlier copy of this broker's directories (rule newest-copy)."""
+
     async def deleted_partitions(self, partitions: Collection[TopicPartition]) -> set[TopicPartition]:
         """The partitions that do not exist any more. The image may be too old to tell. Raises SessionLostError."""

@@ -5,7 +5,7 @@ import pytest
 from kstore.cluster.controller.alter_partition import IsrProposal
 from kstore.cluster.controller.broker_requests import DELETED
 from kstore.cluster.controller.controller_decisions import PREFERRED, UNCLEAN, ControllerDecisions
-from kstore.cluster.controller.last_replica_standing import LogEnd, LogEndQuery
+from kstore.cluster.controller.log_comparison import LogEnd, LogEndQuery
 from kstore.cluster.controller.log_end_tracker import MAX_UNANSWERED_QUERIES
 from kstore.cluster.controller.plan import Plan
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, PartitionImage, TopicImage
@@ -123,11 +123,11 @@ def test_last_isr_member_stays_in_isr_and_leads_after_its_return(controller: Con
     apply_writes(controller, finish(controller.on_brokers_changed(brokers(2, 3))))
     assert state(controller).leader == -1
     apply_writes(controller, finish(controller.on_brokers_changed(brokers(1, 2, 3, b1=200))))
-    # The queries get no response. After several attempts, the silent replicas count as empty.
+    # After several attempts, silent replicas outside the ISR are not waited for.
     for _ in range(MAX_UNANSWERED_QUERIES - 1):
-        assert not report_log_ends(controller, {}).writes
+        assert not report_log_ends(controller, {1: LogEnd(0, 5)}).writes
         assert controller.has_silent_replicas()
-    apply_writes(controller, report_log_ends(controller, {}))
+    apply_writes(controller, report_log_ends(controller, {1: LogEnd(0, 5)}))
     assert (state(controller).leader, state(controller).isr) == (1, (1,))
 
 
@@ -602,7 +602,7 @@ def test_suspect_last_isr_member_waits_for_all_replicas() -> None:
     plan = report_log_ends(controller, known | {3: LogEnd(0, 9)})
     apply_writes(controller, plan)
     assert (state(controller).leader, state(controller).isr, controller.log_ends.awaiting) == (3, (3,), set())
-    assert state(controller).incarnations == {3: "c"}
+    assert state(controller).incarnations == LIVES
 
 
 def suspect_isr_member_back() -> ControllerDecisions:
@@ -710,11 +710,11 @@ def test_new_controller_compares_logs_of_leaderless_partitions() -> None:
         controller, finish(controller.on_elected(brokers(1, 2), {"orders": TopicImage("orders", ID, {0: lost})}, []))
     )
     assert state(controller).leader == -1
-    # The queries get no response. After several attempts, the silent replicas count as empty.
-    for _ in range(MAX_UNANSWERED_QUERIES - 1):
-        assert not report_log_ends(controller, {}).writes
+    # An ISR member that does not respond never leads.
+    for _ in range(2 * MAX_UNANSWERED_QUERIES):
+        assert not report_log_ends(controller, {2: LogEnd(2, 5)}).writes
         assert controller.has_silent_replicas()
-    apply_writes(controller, report_log_ends(controller, {}))
+    apply_writes(controller, report_log_ends(controller, {1: LogEnd(2, 5), 2: LogEnd(2, 5)}))
     assert (state(controller).leader, state(controller).isr) == (1, (1,))
 
 

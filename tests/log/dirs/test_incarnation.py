@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from kstore.log.dirs.incarnation import Incarnation
+from kstore.log.dirs.lineage import has_same_lineage
 from kstore.log.dirs.log_dirs import end_incarnation
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, INCARNATION_FILE
 from kstore.log.storage.log_dir import LogDir
@@ -16,9 +17,10 @@ from kstore.log.storage.lost_pages import unmark_failed
 class Start:
     """A start up to the loading of the logs, which removes the marks of a clean shutdown."""
 
-    def __init__(self, root: Path, names="ab", *, boot="boot 1", lock="lock"):
+    def __init__(self, root: Path, names="ab", *, boot="boot 1", lock="lock", flushes=False):
         self.dirs = [LogDir(str(root / name)) for name in names]
-        self.incarnation = Incarnation(self.dirs, boot, {each.path: f"{lock} {boot}" for each in self.dirs})
+        locks = {each.path: f"{lock} {boot}" for each in self.dirs}
+        self.incarnation = Incarnation(self.dirs, boot, locks, flushes=flushes)
         self.incarnation.keep()
         for name in names:
             (root / name / CLEAN_SHUTDOWN_FILE).unlink(missing_ok=True)
@@ -26,10 +28,10 @@ class Start:
     def claim(self, *, has_loss=False):
         return self.incarnation.judge(has_loss=has_loss)
 
-    def register(self, epoch):
+    def register(self, epoch, *, is_uncompared=False):
         claim = self.claim()
         self.incarnation.announce(claim)
-        self.incarnation.confirm(claim, epoch)
+        self.incarnation.confirm(claim, epoch, is_uncompared=is_uncompared)
         return claim
 
 
@@ -55,7 +57,7 @@ def close(root, epoch, names="ab"):
 
 
 def assert_in_doubt(claim, first):
-    assert claim.incarnation != first
+    assert not has_same_lineage(first, claim.incarnation)
     assert claim.previous_epoch == -1
 
 
@@ -67,6 +69,39 @@ def test_proof_survives_a_crash_of_the_process(root, first):
 @pytest.mark.parametrize("other", [{"boot": "boot 2"}, {"lock": "of a copy"}])
 def test_proof_ends_with_a_crash_of_the_machine_and_in_a_copy(root, first, other):
     assert_in_doubt(Start(root, **other).claim(), first)
+
+
+def test_broker_that_flushes_keeps_its_lineage_and_its_epoch_over_power_cuts(root):
+    incarnations = [Start(root, flushes=True).register(7).incarnation]
+    for epoch in (8, 9):
+        start = Start(root, boot=f"boot {epoch}", lock=f"device {epoch}", flushes=True)
+        claim = start.register(epoch)
+        assert (start.incarnation.is_uncompared, claim.previous_epoch) == (True, epoch - 1)
+        assert has_same_lineage(incarnations[0], claim.incarnation)
+        assert claim.incarnation not in incarnations
+        incarnations.append(claim.incarnation)
+
+
+def test_lineage_ends_if_the_last_process_or_a_topic_did_not_flush(root):
+    first = Start(root, flushes=True).register(7).incarnation
+    assert_in_doubt(Start(root, boot="boot 2").incarnation.judge(has_loss=False, has_unflushed_topic=True), first)
+    Start(root, flushes=False).register(8)
+    assert_in_doubt(Start(root, boot="boot 2", flushes=True).claim(), first)
+
+
+def test_pending_comparison_survives_kills_and_shutdowns_until_it_is_confirmed(root):
+    Start(root, flushes=True).register(7)
+    Start(root, boot="boot 2", flushes=True).register(8, is_uncompared=True)
+    assert Start(root, boot="boot 2").incarnation.is_uncompared
+    close(root, 8)
+    start = Start(root, boot="boot 2", flushes=True)
+    assert start.incarnation.is_uncompared
+    start.register(9, is_uncompared=True)
+    start.incarnation.confirm_comparison()
+    assert not Start(root, boot="boot 2").incarnation.is_uncompared
+    end_incarnation(start.dirs)
+    start.incarnation.confirm_comparison()
+    assert Start(root, boot="boot 2").claim().previous_epoch == -1
 
 
 def test_proof_of_a_clean_shutdown_survives_failed_starts_and_reboots(root, first):

@@ -9,10 +9,11 @@ from concurrent.futures.process import BrokenProcessPool
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.sim.kinds import FLUSHING, ORDINARY, TIERED
+from tests.sim.kinds import FLUSHING, ORDINARY, OUTAGES, TIERED
 from tests.sim.mutants.checks import failing_test, violation_of
 from tests.sim.mutants.journal_rules import JOURNAL_MUTANTS
 from tests.sim.mutants.mutant import Mutant, StartProcesses
+from tests.sim.mutants.outage_rules import OUTAGE_MUTANTS
 from tests.sim.mutants.rules import MUTANTS
 from tests.sim.mutants.tiered_rules import TIERED_MUTANTS
 
@@ -30,7 +31,8 @@ class Found(NamedTuple):
 
 def search(mutant: Mutant, start: StartProcesses, *, most: int, jobs: int) -> Found:
     began = time.monotonic()
-    kind = TIERED if mutant in TIERED_MUTANTS else FLUSHING if mutant in JOURNAL_MUTANTS else ORDINARY
+    kinds = ((TIERED, TIERED_MUTANTS), (FLUSHING, JOURNAL_MUTANTS), (OUTAGES, OUTAGE_MUTANTS))
+    kind = next((kind for kind, mutants in kinds if mutant in mutants), ORDINARY)
     with start(jobs) as processes:
         runs = [processes.submit(violation_of, FIRST_SEED + number, kind) for number in range(most)]
         for number, run in enumerate(runs):

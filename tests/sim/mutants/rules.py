@@ -2,6 +2,7 @@
 
 from tests.sim.mutants.journal_rules import JOURNAL_MUTANTS
 from tests.sim.mutants.mutant import Mutant
+from tests.sim.mutants.outage_rules import OUTAGE_MUTANTS
 from tests.sim.mutants.tiered_rules import TIERED_MUTANTS
 
 HANG_TESTS = ("tests/sim/test_hung_disk.py", "tests/replica/test_stalls.py")
@@ -347,9 +348,9 @@ MUTANTS = (
     Mutant(
         "last-replica-standing/2",
         "the controller does not wait for a stopped replica that may have the only copy",
-        "cluster.controller.last_replica_standing:must_wait_for_silent_replicas",
-        "return is_restored(partition) or 0 < suspects < effective_min_isr(min_isr, len(partition.replicas))",
-        "return False",
+        "cluster.controller.log_comparison:LogComparison.must_wait",
+        "if not self._suspects or not self._copies:",
+        "if True:",
     ),
     Mutant(
         "last-replica-standing/3",
@@ -409,7 +410,7 @@ MUTANTS = (
     Mutant(
         "added-replica/6",
         "an election does not wait for an added replica",
-        "cluster.controller.last_replica_standing:must_wait_for_silent_replicas",
+        "cluster.controller.log_comparison:LogComparison.__init__",
         "len(partition.replicas)",
         "len(partition.replicas) - len(partition.adding_replicas)",
         MOVE_TESTS,
@@ -966,5 +967,6 @@ MUTANTS = (
         HANG_TESTS,
     ),
     *JOURNAL_MUTANTS,
+    *OUTAGE_MUTANTS,
     *TIERED_MUTANTS,
 )

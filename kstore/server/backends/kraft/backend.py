@@ -35,6 +35,7 @@ from kstore.server.backends.in_cluster import ClusterBackend
 from kstore.server.backends.kraft.directories import Directories
 from kstore.server.backends.kraft.features import SUPPORTED
 from kstore.server.backends.kraft.member import KraftMember
+from kstore.server.backends.kraft.rebooted_logs import RebootedLogs
 from kstore.server.backends.kraft.registries import ONLY_CONTROLLERS, FollowedAcls, FollowedQuotas, FollowedUsers
 from kstore.server.backends.kraft.replicas import all_partitions, apply_partitions, check_strays, stray_check_at_start
 from kstore.server.backends.kraft.topics import KraftTopics
@@ -93,6 +94,9 @@ class KraftBackend(ClusterBackend):
         super().__init__(context, member, ReplicaFetchers(context, member))
         self._alter_partitions = AlterPartitionManager(context, member)
         self._directories = Directories(context, member, FullDisks(context, member, self._fetchers))
+        self._rebooted_logs = RebootedLogs(
+            context, member, lead=self._lead_compared, on_compared=self._on_logs_compared
+        )
         self._boot_id = boot_id or calls.boot_id()
         # The image that has taken effect, and the registries that follow it.
         self._applied = ClusterImage()
@@ -104,7 +108,8 @@ class KraftBackend(ClusterBackend):
     async def open(self, logs: LogManager, undo: ExitStack) -> ClusterImage:
         undo.callback(self.member.stop)
         await self.member.connect(logs)
-        self._incarnation = Incarnation(logs.dirs, self._boot_id, logs.lock_ids(self._boot_id))
+        lock_ids, flushes = logs.lock_ids(self._boot_id), self._context.config.is_durable
+        self._incarnation = Incarnation(logs.dirs, self._boot_id, lock_ids, flushes=flushes)
         self._applied = self.member.image
         self._log_unusable_values(self._applied)
         return self._applied
@@ -139,6 +144,8 @@ class KraftBackend(ClusterBackend):
             deleted_ids = member.observer.follower.replay.deleted_topic_ids(member.image)
             logs.delete_strays(deleted_ids, now_ms=self._context.clock.now_ms())
             logs.set_aside_strays()
+            if member.has_uncompared_logs:
+                self._rebooted_logs.begin()
             await self._apply(None)
             member.apply = self._apply
         # The controller elects this broker when it is unfenced, but only for replicas in a directory that it knows.
@@ -168,12 +175,20 @@ class KraftBackend(ClusterBackend):
             apply_configs(before, image, context.replicas, context.effects, lambda: context.config, self._reconfigure)
             self._report_offline()
         keys = set(all_partitions(context, image)) if changed is None else changed
-        await apply_partitions(context, before, image, keys, self._directories.check)
+        await apply_partitions(context, before, image, keys, self._rebooted_logs, self._directories.check)
         await sync_replica_directories(context)
         if image.topic_names is not before.topic_names:
             self._apply_deletions(before, image)
         self._applied = image
         context.effects.end_turn()
+
+    async def _lead_compared(self, keys: Collection[TopicPartition]) -> None:
+        async with self.member.applying:
+            if keys and not self.member.is_stopping:
+                await self._apply(keys)
+
+    def _on_logs_compared(self) -> None:
+        self._context.loop.run_in_executor(self._context.cold_reads, self._incarnation.confirm_comparison)
 
     def _apply_deletions(self, before: ClusterImage, image: ClusterImage) -> None:
         """Each broker marks the archives, because the controller deletes a topic even if all its replicas are down."""

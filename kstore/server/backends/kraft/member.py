@@ -20,7 +20,7 @@ from kstore.errors import (
     KstoreError,
     NotControllerError,
 )
-from kstore.log.dirs.incarnation import Claim, Incarnation
+from kstore.log.dirs.incarnation import NO_EPOCH, Claim, Incarnation
 from kstore.log.dirs.manager import LogManager
 from kstore.model import TopicPartition, random_uuid
 from kstore.protocol.api_keys import api_name
@@ -35,7 +35,7 @@ from kstore.server.config.cluster.controllers import ControllerAddress, Controll
 from kstore.server.config.control_plane import inter_broker_endpoint
 from kstore.server.context import Context
 from kstore.server.metadata.contact import LOST_AFTER_S, Contact
-from kstore.server.metadata.lost_logs import log_lost_replicas, lost_logs
+from kstore.server.metadata.lost_logs import judge_data, log_lost_replicas, lost_logs
 from kstore.server.metadata.tiered_refusals import refuse_tiered
 
 log = logging.getLogger(__name__)
@@ -68,6 +68,8 @@ class KraftMember:
         # Each API has its own connection, which may fail to open while the heartbeats continue on theirs.
         self.contacts: dict[str, Contact] = {}
         self.is_stopping = False
+        # True if the logs that the start has found have to be compared before they lead (rule compare-before-leading).
+        self.has_uncompared_logs = False
         # Makes an image take effect. It is set when the logs are loaded.
         self.apply: Callable[[Collection[TopicPartition] | None], Awaitable[None]] | None = None
         self.applying = asyncio.Lock()
@@ -168,7 +170,9 @@ class KraftMember:
                 log.warning("registration failed, retrying: %s", reason)
             await sleep(REGISTRATION_RETRY_S)
         log_lost_replicas(logs, {key: state.replicas for key in lost if (state := self.image.partition(key))})
-        incarnation.confirm(claim, self.broker_epoch)
+        has_lost_flushed = self._context.config.is_durable and claim.previous_epoch == NO_EPOCH
+        self.has_uncompared_logs = incarnation.is_uncompared or has_lost_flushed
+        incarnation.confirm(claim, self.broker_epoch, is_uncompared=self.has_uncompared_logs)
         logs.write_owner(self._context.cluster_id, logs.node_id)
         logs.broker_epoch = self.broker_epoch
         self._keep_running(self.lifecycle.run())
@@ -179,7 +183,7 @@ class KraftMember:
         previous = self.registrations.get(logs.node_id)
         lost = lost_logs(logs, self.image.topics.values(), may_join_isr=logs.node_id in self.image.brokers)
         has_lost_disk = previous is not None and may_have_lost_disk(previous, logs, was_closed=incarnation.was_closed)
-        return incarnation.judge(has_loss=bool(lost) or has_lost_disk), lost
+        return judge_data(incarnation, logs, lost, has_lost_disk=has_lost_disk), lost
 
     def _deadline_s(self) -> float:
         timeout_ms: int = self._context.config.value(REGISTRATION_TIMEOUT)
@@ -314,6 +318,9 @@ class KraftMember:
 
     async def wait_stopped(self) -> None:
         await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    async def outdate_snapshots(self) -> None:
+        """Does nothing, because the controllers take a new stamp only with a registration."""
 
     # --- other nodes ---
 

@@ -14,6 +14,7 @@ from kstore.isolation import isolated
 from kstore.log.dirs.manager import IsStray
 from kstore.log.dirs.strays import NEW_LOG
 from kstore.model import TopicPartition
+from kstore.server.backends.kraft.rebooted_logs import RebootedLogs
 from kstore.server.context import Context
 from kstore.server.metadata.lost_logs import may_be_elected
 from kstore.server.replication.roles import later_epoch_in_log, move_of, take_role, update_standing
@@ -75,6 +76,7 @@ async def apply_partitions(
     before: ClusterImage,
     image: ClusterImage,
     keys: Collection[TopicPartition],
+    rebooted_logs: RebootedLogs,
     on_applied: Callable[[TopicPartition], None],
 ) -> None:
     slices, is_stray = TimeSlices(), stray_check(image, context.node_id)
@@ -91,7 +93,9 @@ async def apply_partitions(
             context.effects.deliver(replicas.delete(key, now_ms=context.clock.now_ms(), with_topic=with_topic))
             await slices.give_way()
         if state is not None and context.node_id in state.replicas:
-            own.append((key, state))
+            own.append((key, rebooted_logs.role_in(key, state)))
+        else:
+            rebooted_logs.forget(key)
     if new := [key for key, _ in own if key not in replicas.logs.logs]:
         await context.disk_threads.run_in_order(replicas.logs.begin_checkpoint_removal(new), context.clock)
     # Leaders come first, because a follower that fetches from a leader that is not ready waits for its backoff.
@@ -104,7 +108,8 @@ async def apply_partitions(
 
 def _apply(context: Context, image: ClusterImage, key: TopicPartition, state: PartitionImage) -> None:
     held, topic_id = context.replicas.partitions.get(key), image.topics[key.topic].id
-    if held is not None and held.leader_epoch == state.leader_epoch:
+    # Within an epoch, the leader changes only for a log that has awaited its comparison.
+    if held is not None and (held.leader_epoch, held.leader_id) == (state.leader_epoch, state.leader):
         update_standing(context, key, state)
         if held.leader is not None:
             if state.partition_epoch > held.leader.partition_epoch:

@@ -38,6 +38,7 @@ from kstore.server.backends.zookeeper.config_listener import ConfigListener
 from kstore.server.backends.zookeeper.controlled_shutdown import ControlledShutdown
 from kstore.server.backends.zookeeper.controller.controller_election import ControllerElection
 from kstore.server.backends.zookeeper.controller_request_handler import ControllerRequestHandler
+from kstore.server.backends.zookeeper.dead_brokers import outlast_dead_brokers
 from kstore.server.backends.zookeeper.first_metadata import FirstMetadata
 from kstore.server.backends.zookeeper.full_disk_handover import FullDiskHandover
 from kstore.server.backends.zookeeper.leftover_logs import set_aside_at_startup
@@ -47,7 +48,7 @@ from kstore.server.backends.zookeeper.stamp_keeper import StampKeeper
 from kstore.server.config.control_plane import control_plane_endpoint, inter_broker_endpoint
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.config.stored_passwords import with_new_secret
-from kstore.server.metadata.lost_logs import is_missing, log_lost_replicas, lost_logs
+from kstore.server.metadata.lost_logs import is_missing, judge_data, log_lost_replicas, lost_logs
 from kstore.server.metadata.tiered_refusals import refuse_tiered
 from kstore.server.replication.alter_partition_manager import AlterPartitionManager
 from kstore.server.replication.peers import client_to
@@ -133,7 +134,7 @@ class ClusterMember:
         logs.set_owner(cluster_id, await self.session.with_retries(lambda: self._find_broker_id(logs)))
         lock_ids = logs.lock_ids(self._boot_id)
         self._lock_ids = list(lock_ids.values())
-        self.incarnation = Incarnation(logs.dirs, self._boot_id, lock_ids)
+        self.incarnation = Incarnation(logs.dirs, self._boot_id, lock_ids, flushes=self._config.is_durable)
         if self._config.value("password.encoder.old.secret"):
             await self.session.with_retries(lambda: self._encrypt_with_new_secret(logs.node_id))
         await self.session.with_retries(lambda: self.config_listener.read_all(logs.node_id))
@@ -183,7 +184,7 @@ class ClusterMember:
         lost = await self._lost_logs(logs, assignments)
         log_lost_replicas(logs, {key: assignments[key.topic].partitions.get(key.partition, ()) for key in lost})
         keep_lost_replicas_offline(logs, lost, assignments, self.image)
-        claim = self.incarnation.judge(has_loss=bool(lost))
+        claim = judge_data(self.incarnation, logs, lost)
         self._incarnation_id = claim.incarnation
         await self._register()
         self.incarnation.confirm(claim, NO_EPOCH)
@@ -217,7 +218,11 @@ class ClusterMember:
         # after a reboot, stays until its session expires.
         loop = self._context.loop
         deadline = loop.time() + 2 * self._config.zookeeper_session_timeout_ms / 1000
+        log_dirs = self._context.replicas.logs.dirs
+        has_rebooted = self.broker_epoch < 0 and any(each.may_have_lost_pages for each in log_dirs)
         while True:
+            if has_rebooted:
+                await outlast_dead_brokers(self._context, self.cluster_znodes)
             expirations = self.session.expirations
             try:
                 epoch = await self.cluster_znodes.register(
@@ -264,6 +269,12 @@ class ClusterMember:
     async def raise_stamp(self) -> None:
         if self.is_registered and self._is_connected:
             await self.stamps.raise_if_changed()
+
+    async def outdate_snapshots(self) -> None:
+        while not self.is_stopping:
+            if self.is_registered and self._is_connected and await self.stamps.raise_now():
+                return
+            await sleep(REGISTER_RETRY_S)
 
     async def close(self) -> None:
         """Closes the session, and with it the registration."""

@@ -1,8 +1,11 @@
 """Keeps the stamp of this broker's directories in ZooKeeper (rule newest-copy).
 
 The stamp also rises while the broker runs and when it stops, so that it also outdates a snapshot of a running broker.
+It rises after each truncation too. A snapshot that goes unnoticed is therefore a prefix of each log, on which the
+comparison of logs relies (rule last-replica-standing).
 """
 
+import asyncio
 import logging
 from typing import TYPE_CHECKING
 
@@ -28,7 +31,7 @@ class StampKeeper:
         self._stamp = NO_STAMP
         # The `change_round` of each directory when the stamp last rose.
         self._rounds: list[int] = []
-        self._is_raising = False
+        self._raising = asyncio.Lock()
 
     @property
     def _path(self) -> str:
@@ -46,18 +49,29 @@ class StampKeeper:
             await self._session.create(self._path, content)
 
     async def raise_if_changed(self) -> None:
-        """A failure only leaves the old stamp in ZooKeeper."""
-        context, log_dirs = self._context, self._context.replicas.logs.live_dirs
-        rounds = [each.collect_changes() for each in log_dirs]
-        if self._is_raising or rounds == self._rounds or not log_dirs:
-            return
-        self._is_raising, self._stamp = True, self._stamp + 1
-        try:
-            for log_dir in log_dirs:
-                await context.loop.run_in_executor(context.cold_reads, write_stamp, log_dir, self._stamp)
-            await self.publish(self._stamp)
+        """Raises the stamp if a log has changed since it last rose. A failure only leaves the old one in ZooKeeper."""
+        if not self._raising.locked() and self._change_rounds() != self._rounds:
+            await self.raise_now()
+
+    async def raise_now(self) -> bool:
+        """Raises the stamp, and returns false if ZooKeeper is unreachable.
+
+        A disk that refuses the stamp is no reason to try again, because a broker has to work on a full disk.
+        """
+        async with self._raising:
+            context, log_dirs, rounds = self._context, self._context.replicas.logs.live_dirs, self._change_rounds()
+            if not log_dirs:
+                return True
+            self._stamp += 1
+            try:
+                for log_dir in log_dirs:
+                    await context.loop.run_in_executor(context.cold_reads, write_stamp, log_dir, self._stamp)
+                await self.publish(self._stamp)
+            except (OSError, SessionLostError, CorruptMetadataError) as error:
+                log.debug("the stamp of the log directories is not raised: %s", error)
+                return not isinstance(error, SessionLostError)
             self._rounds = rounds
-        except (OSError, SessionLostError, CorruptMetadataError) as error:
-            log.debug("the stamp of the log directories is not raised: %s", error)
-        finally:
-            self._is_raising = False
+            return True
+
+    def _change_rounds(self) -> list[int]:
+        return [each.collect_changes() for each in self._context.replicas.logs.live_dirs]

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from kstore.cluster.controller.broker_requests import BrokerRequest, ControllerResponse
 from kstore.cluster.controller.controller_decisions import ControllerDecisions, log_change
-from kstore.cluster.controller.last_replica_standing import LogEndQuery
+from kstore.cluster.controller.log_comparison import LogEndQuery
 from kstore.cluster.controller.plan import Plan
 from kstore.cluster.image import BrokerImage, PartitionImage
 from kstore.cluster.zk.fencing import ControllerMovedError

@@ -4,15 +4,17 @@ ListOffsets with the replica id of a debugging consumer gives the end offset of 
 epoch, not with that of its last record (Partition.fetchOffsetForTimestamp). Fetch requests find that epoch, because any
 replica answers them too. The response has the end offset of a given epoch, or an error if the log ends in an earlier
 one (Partition.readRecords, rule divergence-check). So the epoch is searched, beginning with the latest ones.
+
+If the replicas end in different epochs, the same request then tells whether one log continues another.
 """
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from typing import NamedTuple
 
 from kstore.client.broker_client import BrokerClient, NewClient
-from kstore.cluster.controller.last_replica_standing import NO_EPOCHS, NO_RECORDS, LogEnd, LogEndQuery
+from kstore.cluster.controller.log_comparison import NO_EPOCHS, NO_RECORDS, LogEnd, LogEndQuery
 from kstore.cluster.image import BrokerEndpoint, BrokerImage
 from kstore.errors import (
     NONE,
@@ -22,10 +24,10 @@ from kstore.errors import (
     TopicAuthorizationError,
 )
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, READ_UNCOMMITTED, TopicPartition
-from kstore.protocol.messages.fetch import FetchRequest
+from kstore.protocol.messages.fetch import FetchResponse
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
 from kstore.replica.partition import DEBUGGING_CONSUMER
-from kstore.replica.peer_questions import end_of_epoch
+from kstore.replica.peer_questions import end_of_epoch, fetch_request, results_in
 
 log = logging.getLogger(__name__)
 
@@ -86,26 +88,64 @@ async def query_log_ends(
 ) -> LogEnds:
     """Partition -> broker id -> log end, from the brokers that reply in time."""
     ends: LogEnds = {}
+    incomplete: set[tuple[TopicPartition, int]] = set()
 
-    async def query_broker(broker_id: int, endpoint: BrokerEndpoint) -> None:
-        own = {key: query for key, query in queries.items() if broker_id in query.replicas}
-        if not own:
-            return
-
+    async def ask_ends(broker_id: int, client: BrokerClient) -> None:
         def on_end(key: TopicPartition, end: LogEnd) -> None:
             ends.setdefault(key, {})[broker_id] = end
 
-        client = new_client(broker_id, endpoint, "controller-comparing")
+        if own := {key: query for key, query in queries.items() if broker_id in query.replicas}:
+            await find_log_ends(client, own, on_end, timeout_ms=timeout_ms)
+
+    async def ask_earlier_ends(broker_id: int, client: BrokerClient) -> None:
+        """A log end counts again only when its earlier ends are known."""
+        wanted = {key: epochs for key, found in ends.items() if (epochs := _earlier_epochs(found, broker_id))}
+        incomplete.update((key, broker_id) for key in wanted)
+        for key, earlier_ends in (await _find_epoch_ends(client, queries, wanted, timeout_ms=timeout_ms)).items():
+            ends[key][broker_id] = ends[key][broker_id]._replace(earlier_ends=earlier_ends)
+            incomplete.remove((key, broker_id))
+
+    async def ask(step: Callable[[int, BrokerClient], Awaitable[None]], broker_id: int) -> None:
+        client = new_client(broker_id, endpoints[broker_id], "controller-comparing")
         try:
             async with asyncio.timeout(timeout_ms / 1000):
-                await find_log_ends(client, own, on_end, timeout_ms=timeout_ms)
+                await step(broker_id, client)
         except (BrokerUnreachableError, InvalidRequestError, TimeoutError) as error:
             log.info("broker %d has not reported its log ends: %s", broker_id, error or "timeout")
         finally:
             client.close()
 
-    await asyncio.gather(*(query_broker(broker_id, endpoint) for broker_id, endpoint in endpoints.items()))
+    for step in (ask_ends, ask_earlier_ends):
+        await asyncio.gather(*(ask(step, broker_id) for broker_id in endpoints))
+    for key, broker_id in incomplete:
+        del ends[key][broker_id]
     return ends
+
+
+def _earlier_epochs(ends: Mapping[int, LogEnd], broker_id: int) -> list[int]:
+    """The last epochs of the other logs that this broker's log may continue."""
+    own = ends.get(broker_id, LogEnd(NO_RECORDS, 0))
+    return sorted({end.epoch for end in ends.values() if 0 <= end.epoch < own.epoch and end.offset < own.offset})
+
+
+async def _find_epoch_ends(
+    client: BrokerClient,
+    queries: Mapping[TopicPartition, LogEndQuery],
+    wanted: Mapping[TopicPartition, Collection[int]],
+    *,
+    timeout_ms: int,
+) -> dict[TopicPartition, dict[int, int]]:
+    """Returns the end offsets of those wanted epochs that each log has. A partition with an error is left out."""
+    found: dict[TopicPartition, dict[int, int]] = {key: {} for key in wanted}
+    remaining = {key: list(epochs) for key, epochs in wanted.items()}
+    while epochs := {key: remaining[key].pop() for key in found if remaining[key]}:
+        parts = await _ask_epoch_ends(client, queries, epochs, timeout_ms=timeout_ms)
+        for key, epoch in epochs.items():
+            if key not in parts or parts[key].error_code != NONE:
+                del found[key]
+            elif parts[key].diverging_epoch.epoch == epoch:
+                found[key][epoch] = parts[key].diverging_epoch.end_offset
+    return found
 
 
 async def find_log_ends(
@@ -118,14 +158,9 @@ async def find_log_ends(
     """Calls `on_end` for each partition whose log end the broker reports."""
     latest = await _list_offsets(client, queries, LATEST_TIMESTAMP, timeout_ms=timeout_ms)
     searches = {key: EpochSearch(queries[key].leader_epoch) for key in latest}
-    keys = {(query.topic_id, key.partition): key for key, query in queries.items()}
     while epochs := {key: search.next_epoch() for key, search in searches.items() if not search.is_complete}:
-        response = await client.ask(_fetch_request(queries, epochs), FETCH_VERSION, timeout_ms=timeout_ms)
         answered = set()
-        for topic_id, part in ((topic.topic_id, part) for topic in response.responses for part in topic.partitions):
-            key = keys.get((topic_id, part.partition_index))
-            if key not in epochs:
-                continue
+        for key, part in (await _ask_epoch_ends(client, queries, epochs, timeout_ms=timeout_ms)).items():
             if part.error_code == OffsetOutOfRangeError.code:
                 searches[key].on_too_late()
             elif part.error_code == NONE and part.diverging_epoch.epoch >= 0:
@@ -171,13 +206,13 @@ async def _list_offsets(
     }
 
 
-def _fetch_request(queries: Mapping[TopicPartition, LogEndQuery], epochs: Mapping[TopicPartition, int]) -> FetchRequest:
-    topics: dict[bytes, list[FetchRequest.FetchPartition]] = {}
-    for key, epoch in epochs.items():
-        topics.setdefault(queries[key].topic_id, []).append(end_of_epoch(key.partition, epoch))
-    return FetchRequest(
-        max_wait_ms=0,
-        min_bytes=0,
-        max_bytes=1,
-        topics=[FetchRequest.FetchTopic(topic_id=topic_id, partitions=parts) for topic_id, parts in topics.items()],
-    )
+async def _ask_epoch_ends(
+    client: BrokerClient,
+    queries: Mapping[TopicPartition, LogEndQuery],
+    epochs: Mapping[TopicPartition, int],
+    *,
+    timeout_ms: int,
+) -> dict[TopicPartition, "FetchResponse.PartitionData"]:
+    topic_ids = {key: queries[key].topic_id for key in epochs}
+    request = fetch_request({key: end_of_epoch(key.partition, epoch) for key, epoch in epochs.items()}, topic_ids)
+    return results_in(await client.ask(request, FETCH_VERSION, timeout_ms=timeout_ms), topic_ids)

@@ -13,7 +13,7 @@ from kstore._native.system_clock import SystemClock
 from kstore.cluster.controller.alter_partition import UNKNOWN_EPOCH, IsrProposal
 from kstore.cluster.controller.broker_requests import BrokerRequest
 from kstore.cluster.controller.controller_decisions import PREFERRED, UNCLEAN
-from kstore.cluster.controller.last_replica_standing import LogEnd, LogEndQuery
+from kstore.cluster.controller.log_comparison import LogEnd, LogEndQuery
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, ClusterImage, PartitionImage, TopicImage
 from kstore.cluster.zk.cluster_znodes import assignment_of, new_partition
 from kstore.cluster.zk.configs import Resource, StoredConfig

@@ -5,12 +5,12 @@ from typing import Any
 
 import pytest
 
-from kstore.cluster.controller.last_replica_standing import NO_EPOCHS, NO_RECORDS, LogEnd, LogEndQuery
-from kstore.errors import NONE, OffsetOutOfRangeError
+from kstore.cluster.controller.log_comparison import NO_EPOCHS, NO_RECORDS, LogEnd, LogEndQuery
+from kstore.errors import NONE, BrokerUnreachableError, OffsetOutOfRangeError
 from kstore.model import EARLIEST_TIMESTAMP, TopicPartition
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 from kstore.protocol.messages.list_offsets import ListOffsetsResponse
-from kstore.server.backends.zookeeper.controller.log_end_query import find_log_ends
+from kstore.server.backends.zookeeper.controller.log_end_query import find_log_ends, query_log_ends
 
 KEY = TopicPartition("orders", 0)
 ID = bytes(15) + b"\x07"
@@ -35,6 +35,9 @@ class Replica:
         return ListOffsetsResponse(
             topics=[ListOffsetsResponse.ListOffsetsTopicResponse(name=topic.name, partitions=[answer])]
         )
+
+    def close(self) -> None:
+        pass
 
     def fetched(self, request: Any) -> Any:
         ((topic),) = request.topics
@@ -78,3 +81,24 @@ def test_empty_log_has_no_records_at_any_start() -> None:
 
 def test_records_without_epochs_are_reported() -> None:
     assert end_of(Replica({}, start=3, end=500), 5) == LogEnd(NO_EPOCHS, 500)
+
+
+def ends_of(replicas: dict[int, Replica]) -> dict[int, LogEnd]:
+    queries = {KEY: LogEndQuery(ID, 6, frozenset(replicas))}
+    return asyncio.run(query_log_ends(queries, replicas, lambda _id, replica, _name: replica, timeout_ms=1000))[KEY]
+
+
+def test_log_with_a_later_epoch_tells_whether_it_continues_the_others() -> None:
+    ends = ends_of({1: Replica({1: 5, 2: 10}), 2: Replica({1: 5, 2: 10, 5: 20}), 3: Replica({1: 7, 4: 30})})
+    assert ends == {1: LogEnd(2, 10), 2: LogEnd(5, 20, {2: 10}), 3: LogEnd(4, 30)}
+    assert [ends[each].extends(ends[1]) for each in (2, 3)] == [True, False]
+
+
+def test_replica_that_stops_between_the_two_questions_has_not_reported() -> None:
+    class Stopping(Replica):
+        def fetched(self, request: Any) -> Any:
+            if self.asked > 2:
+                raise BrokerUnreachableError("the connection was closed")
+            return super().fetched(request)
+
+    assert ends_of({1: Replica({2: 10}), 2: Stopping({2: 10, 5: 20})}) == {1: LogEnd(2, 10)}
