@@ -62,6 +62,13 @@ class Volume(NamedTuple):
         os.close(descriptor)
 
     def mount_again(self) -> None:
+        self.unmount()
+        self.mount()
+
+    def mount(self) -> None:
+        run("mount", "-o", "noatime", Path("/dev", self.block.name), self.path)
+
+    def unmount(self) -> None:
         """Another program's mount namespace can keep the dead file system alive, and `mount` would reuse it."""
         device = Path("/dev", self.block.name)
 
@@ -73,7 +80,6 @@ class Volume(NamedTuple):
 
         run("umount", self.path)
         wait_until(is_unused, timeout=600, what=f"{device} is not mounted anywhere")
-        run("mount", "-o", "noatime", device, self.path)
 
     @contextmanager
     def hanging(self) -> Iterator[None]:

@@ -134,6 +134,7 @@ def test_clients_lose_nothing_through_power_cuts_in_the_join_and_the_rebalance(k
                 status = subprocess.run([*command, "--execute"], stdout=subprocess.DEVNULL).returncode
                 volume.cut_power()
                 volume.mount_again()
+                first.reboot()
                 if status != -9:
                     break
             assert status == 0

@@ -1,154 +1,213 @@
-"""Three brokers with three replicas and a min ISR of 2, each on a real file system of its own."""
+"""Three brokers and their ZooKeeper or KRaft controller, each on a real file system of its own.
+
+The long form runs with default settings. The short one has short sessions and few internal partitions.
+"""
 
 import re
 import shutil
+import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
+from datetime import datetime
 from itertools import count
+from time import time
 
-from benchmarks.cloud_volume.leader_change import TRUNCATION
-from benchmarks.cloud_volume.volume import loop_volume
-from benchmarks.side_by_side.brokers import SETTINGS as BENCHMARK_SETTINGS
 from benchmarks.side_by_side.cluster import IDS, KRAFT, Cluster
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.terminal.errors import CommandError
-from kstore.log.file_table import INCARNATION_FILE
+from kstore.log.file_table import JOURNAL_DIR
 from kstore.model import NO_LEADER
-from tests.durable.real_cuts import AFTER_A_CUT, WAIT_S, cut_power, damage_of, errors_in, run_kstore
+from tests.durable.machine import cut_power, new_disk
+from tests.durable.real_cuts import AFTER_A_CUT, WAIT_S, damage_of, errors_in, run_kstore
 from tests.judge.java import JudgeError, wait_until
+from tests.judge.kstore import KstoreServer
+from tests.marks import amount
 
+IS_LONG = bool(amount(0, long=1))
 # A restart waits until the previous session has expired. A change of leader suspends a broker for a part of it.
-SESSION_MS = "4000"
-REPLICATION = {"default.replication.factor": "3", "min.insync.replicas": "2"}
-SETTINGS = REPLICATION | {
-    "kstore.durable": "true",
-    "zookeeper.session.timeout.ms": SESSION_MS,
+SHORT_SETTINGS = {
+    "zookeeper.session.timeout.ms": "4000",
     "zookeeper.connection.timeout.ms": "30000",  # By default it is as short as the session.
+    "broker.heartbeat.interval.ms": "500",
     "offsets.topic.num.partitions": "2",
     "transaction.state.log.num.partitions": "2",
-    "transaction.state.log.replication.factor": "3",
-    "transaction.state.log.min.isr": "2",
-    # An automatic election would interfere with those of the test.
-    "auto.leader.rebalance.enable": "false",
 }
-EMPTY_DISK = "is empty, but this broker had"
-MISSING_LOGS = "logs are missing in log.dirs"
-ALARM = re.compile("lost|missing|stray|damaged|below the high watermark|journal")
+# The manual asks for the first two.
+CONTROLLER_SETTINGS = {
+    "default.replication.factor": "3",
+    "min.insync.replicas": "2",
+    "broker.session.timeout.ms": "9000" if IS_LONG else "4000",
+}
+KRAFT_IDENTITY = ("process.roles", "node.id", "controller.listener.names", "controller.quorum.voters")
+OLDER_COPY = "older copy of the broker's data"
+ALARM = re.compile("lost|missing|stray|damaged|checksum|below the high watermark|journal")
+REGISTERED = re.compile(r"^(?:time=)?(\S+) .*registered, broker=", re.MULTILINE)
+
+
+class Broker(KstoreServer):
+    """A broker with a configuration file, because `--data-dir` has the defaults for a single broker."""
+
+    @property
+    def file(self):
+        return self.log_file.with_name("server.properties")
+
+    def spawn_only(self):
+        settings = {"log.dirs": self.log_directory, "listeners": f"PLAINTEXT://{self.bootstrap}", **self.overrides}
+        self.file.parent.mkdir(parents=True, exist_ok=True)
+        self.file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
+        self.arguments = [str(self.file)]
+        super().spawn_only()
 
 
 class RealCluster(Cluster):
     """Each start of a broker has its own output file."""
 
-    def __init__(self, directory, volumes, *, has_kraft):
+    def __init__(self, directory, disks, controller_disk, *, has_kraft):
+        self.disks, self._controller_disk = dict(zip(IDS, disks, strict=True)), controller_disk
         super().__init__(f"kstore{KRAFT if has_kraft else ''}", directory)
-        self.volumes = dict(zip(IDS, volumes, strict=True))
         self.replays = 0
         self._starts = count()
-        # The brokers with a new disk that have not been seen in sync yet, and the output files of their starts.
-        self._refilling, self._refilling_starts = set(), set()
-        for controller in self.quorum.controllers if self.quorum else ():
-            controller.overrides |= REPLICATION | {"broker.session.timeout.ms": SESSION_MS}
-        for number, broker in self.brokers.items():
-            broker.log_directory = self.volumes[number].path / "data"
-            broker.overrides = {key: value for key, value in broker.overrides.items() if key not in BENCHMARK_SETTINGS}
-            broker.overrides |= SETTINGS
+        # The brokers with a faulty disk that have not been seen in sync yet, and the output files of their starts.
+        self._faulty, self._faulty_starts = set(), set()
+        if self.quorum:
+            (self._controller,) = self.quorum.controllers
+            self._controller.overrides |= CONTROLLER_SETTINGS
+            self._controller.log_directory = controller_disk.path / "metadata"
+        else:
+            self._controller = self.zookeeper
+            self.zookeeper.directory = controller_disk.path
 
-    def cut_power(self):
-        cut_power(self.brokers.values(), self.volumes.values())
-        for broker in self.brokers.values():
-            damage = damage_of(broker)
+    def _make(self, number):
+        identity = {"broker.id": str(number), "zookeeper.connect": self.zookeeper.connect}
+        if self.quorum:
+            identity = {key: self.quorum.broker_settings(number)[key] for key in KRAFT_IDENTITY}
+        overrides = identity if IS_LONG else identity | SHORT_SETTINGS
+        broker = Broker(self.directory / f"broker-{number}", overrides=overrides)
+        broker.log_directory = self.disks[number].path / "data"
+        return broker
+
+    # --- faults ---
+
+    def cut_power(self, *, with_controller):
+        """Cuts the power of all brokers, and perhaps of ZooKeeper or the controller, which is started again."""
+        servers, disks = [*self.brokers.values()], [*self.disks.values()]
+        if with_controller:
+            cut_power([*servers, self._controller], [*disks, self._controller_disk])
+            self._controller.start(WAIT_S)
+        else:
+            cut_power(servers, disks)
+        for number in self.brokers.keys() - self._faulty:
+            damage = damage_of(self.brokers[number])
             assert damage <= AFTER_A_CUT
             self.replays += "journal" in damage
-            # A real machine would have another boot id now.
-            with suppress(FileNotFoundError):
-                file = broker.log_directory / INCARNATION_FILE
-                file.write_text(file.read_text().replace("boot.id=", "boot.id=earlier-"))
+
+    def restore_at_next_cut(self, number):
+        self.disks[number].restore_at_next_cut()
+        self._faulty.add(number)
 
     def lose_disk(self, number):
         shutil.rmtree(self.brokers[number].log_directory)
-        self.volumes[number].sync()
-        self._refilling.add(number)
+        self.disks[number].sync()
+        self._faulty.add(number)
 
-    def restart(self):
-        """Starts all brokers at once. If KRaft controllers wait for an empty one, this follows the manual."""
+    def lose_journal(self, number):
+        """The logs then end with their last direct flush, and may show no sign of the loss."""
+        shutil.rmtree(self.brokers[number].log_directory / JOURNAL_DIR, ignore_errors=True)
+        self.disks[number].sync()
+        self._faulty.add(number)
+
+    # --- starts ---
+
+    def start_brokers(self, numbers=IDS):
+        """Starts the brokers at once. Returns those that have refused their faulty disk."""
         with ThreadPoolExecutor() as threads:
-            started = dict(zip(IDS, threads.map(self._start, IDS), strict=True))
-        for number in (each for each in IDS if not started[each]):
-            self._elect_others(number)
-            assert self._start(number), self.brokers[number].log_tail()
+            started = dict(zip(numbers, threads.map(self._start, numbers), strict=True))
+        return [number for number in numbers if not started[number]]
 
     def _start(self, number):
-        """Returns False if the broker refuses its empty disk."""
-        broker = self.brokers[number]
-        broker.log_file = broker.log_file.with_name(f"{next(self._starts):04}.log")
-        if number in self._refilling:
-            self._refilling_starts.add(broker.log_file)
+        broker = self._with_new_output(number)
         try:
             broker.start(WAIT_S)
         except JudgeError:
-            if not (number in self._refilling and self.quorum and EMPTY_DISK in broker.log_text()):
+            if number not in self._faulty or broker.is_running:
                 raise
             return False
         return True
 
-    def states(self):
-        with self.ask() as client:
+    def _with_new_output(self, number):
+        broker = self.brokers[number]
+        broker.log_file = broker.log_file.with_name(f"{next(self._starts):04}.log")
+        if number in self._faulty:
+            self._faulty_starts.add(broker.log_file)
+        return broker
+
+    def start_after_refusal(self, number):
+        """Follows the manual for a broker that has refused its disk: the others lead first."""
+        broker, others = self.brokers[number], [each for each in IDS if each != number]
+        self.wait_until_in_sync(others)
+        if OLDER_COPY in broker.log_text():
+            bootstrap = self.brokers[others[0]].bootstrap
+            run_kstore("cluster", "after-snapshot", "--server-config", broker.file, "-b", bootstrap, "--execute")
+        assert self._start(number), broker.log_tail()
+
+    @contextmanager
+    def unreachable(self, number):
+        """Runs the broker with an advertised port that accepts connections and never responds."""
+        broker = self._with_new_output(number)
+        with socket.create_server(("127.0.0.1", 0)) as silent:
+            broker.overrides["advertised.listeners"] = f"PLAINTEXT://127.0.0.1:{silent.getsockname()[1]}"
+            broker.spawn_only()
+            del broker.overrides["advertised.listeners"]
+            wait_until(
+                lambda: REGISTERED.search(broker.log_text()) or not broker.is_running,
+                timeout=WAIT_S,
+                what=f"broker {number} has registered, or refused its empty disk",
+            )
+            yield
+            broker.kill()
+
+    # --- what it says of itself ---
+
+    def states(self, numbers=IDS):
+        with ClusterClient(self.brokers[numbers[0]].bootstrap, WAIT_S) as client:
             topics = client.metadata().topics
-        return {(topic.name, each.partition_index): each for topic in topics for each in topic.partitions}
+        return [each for topic in topics for each in topic.partitions]
 
-    def _elect_others(self, empty):
-        """Elects leaders for the partitions that stay offline. Their replicas must not have truncated by then."""
-        others = [broker for number, broker in self.brokers.items() if number != empty]
-        wait_until(
-            lambda: all(active_brokers(each) == set(IDS) - {empty} for each in others),
-            timeout=WAIT_S,
-            what="the two other brokers are active",
-        )
-        offline = [key for key, state in self.states().items() if state.leader_id == NO_LEADER]
-        for topic, index in offline:
-            assert not any(f"{topic}-{index}: {TRUNCATION}" in broker.log_text() for broker in others)
-        if offline:
-            bootstrap = ",".join(broker.bootstrap for broker in others)
-            places = [f"{topic}:{index}" for topic, index in offline]
-            run_kstore("topics", "elect", "unclean", *places, "-b", bootstrap)
-        wait_until(
-            lambda: all(state.leader_id != NO_LEADER for state in self.states().values()),
-            timeout=WAIT_S,
-            what="all partitions have leaders",
-        )
+    def wait_until_in_sync(self, numbers=IDS):
+        """Waits until these brokers are the ISR of all partitions, and so until all partitions are served."""
 
-    def wait_until_in_sync(self):
         def are_in_sync():
             with suppress(CommandError):
-                states = self.states().values()
-                return states and all(each.leader_id != NO_LEADER and len(each.isr_nodes) == 3 for each in states)
+                states = self.states(numbers)
+                return states and all(
+                    each.leader_id != NO_LEADER and {*each.isr_nodes} == {*numbers} for each in states
+                )
             return False
 
-        wait_until(are_in_sync, timeout=WAIT_S, what="all replicas are in sync", interval=0.05)
-        self._refilling.clear()
+        wait_until(are_in_sync, timeout=WAIT_S, what=f"brokers {numbers} are in sync", interval=0.1)
+        self._faulty -= set(numbers)
+
+    def seconds_since_registration(self, numbers):
+        times = [REGISTERED.findall(self.brokers[number].log_text())[-1] for number in numbers]
+        return time() - max(datetime.fromisoformat(each).timestamp() for each in times)
 
     def alarms(self):
-        """The errors and the warnings of a loss in all outputs. Only a broker with a new disk may report that."""
+        """The errors and the warnings of a loss in all outputs. Only a broker with a faulty disk may report that."""
         found = []
-        for file in sorted(self.directory.glob("broker-*/*.log")):
+        for file in sorted(set(self.directory.glob("broker-*/*.log")) - self._faulty_starts):
             output = file.read_text()
             warnings = [line for line in output.splitlines() if "level=WARN" in line and ALARM.search(line)]
-            expected = (EMPTY_DISK, MISSING_LOGS) if file in self._refilling_starts else ()
-            found += [f"{file}: {line}" for line in errors_in(output) + warnings if not any(map(line.count, expected))]
+            found += [f"{file}: {line}" for line in errors_in(output) + warnings]
         return found
-
-
-def active_brokers(broker):
-    with ClusterClient(broker.bootstrap, WAIT_S) as client:
-        return {each.node_id for each in client.metadata([]).brokers}
 
 
 @contextmanager
 def real_cluster(directory, file_system, *, has_kraft):
     with ExitStack() as stack:
-        volumes = [stack.enter_context(loop_volume(1, file_system)) for _ in IDS]
-        cluster = RealCluster(directory, volumes, has_kraft=has_kraft)
+        *disks, controller_disk = [stack.enter_context(new_disk(file_system)) for _ in range(len(IDS) + 1)]
+        cluster = RealCluster(directory, disks, controller_disk, has_kraft=has_kraft)
         for process in (cluster.quorum or cluster.zookeeper, *cluster.brokers.values()):
             stack.callback(process.kill)
         cluster.start()
+        controller_disk.sync()  # Kafka does not sync the files with which it formats a directory.
         yield cluster

@@ -1,7 +1,5 @@
 """Power cuts on real file systems, and librdkafka clients that write, commit and run transactions through them."""
 
-import re
-import signal
 import subprocess
 import sys
 import threading
@@ -128,18 +126,6 @@ class Clients:
         return sorted(found)
 
 
-def cut_power(servers, volumes):
-    """All servers lose power at the same moment. Their volumes are then mounted again."""
-    for server in servers:
-        server.signal(signal.SIGSTOP)
-    for volume in volumes:
-        volume.cut_power()
-    for server in servers:
-        server.kill()
-    for volume in volumes:
-        volume.mount_again()
-
-
 def run_kstore(*arguments):
     subprocess.run([Path(sys.executable).with_name("kstore"), *arguments], check=True, timeout=WAIT_S)
 
@@ -149,10 +135,4 @@ def damage_of(server):
 
 
 def errors_in(output):
-    """A thread that has not stopped yet can notice that the disk has lost its power, which does not count."""
-    errors = [line for line in output.splitlines() if "level=ERROR" in line]
-    return [
-        line
-        for line in errors
-        if not re.search("is offline: flushing .*(Input/output error|Read-only file system)", line)
-    ]
+    return [line for line in output.splitlines() if "level=ERROR" in line]

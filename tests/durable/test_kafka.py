@@ -6,7 +6,8 @@ import kstore
 from benchmarks.cloud_volume.volume import loop_volume
 from kstore.log.file_table import JOURNAL_DIR
 from tests.durable.crashed import VALUES, crash, values
-from tests.durable.real_cuts import cut_power, damage_of, errors_in, run_kstore
+from tests.durable.machine import cut_power
+from tests.durable.real_cuts import damage_of, errors_in, run_kstore
 from tests.fix_broker import Client, batch
 from tests.judge import home
 from tests.judge.java import JudgeError, wait_until

@@ -7,7 +7,8 @@ import pytest
 
 from benchmarks.cloud_volume.volume import cloud_volume, loop_volume
 from tests.durable.crashed import durable_broker, produce, values
-from tests.durable.real_cuts import AFTER_A_CUT, PARTITIONS, WAIT_S, Clients, cut_power, damage_of, errors_in
+from tests.durable.machine import cut_power
+from tests.durable.real_cuts import AFTER_A_CUT, PARTITIONS, WAIT_S, Clients, damage_of, errors_in
 from tests.judge.java import wait_until
 from tests.judge.kstore import KstoreServer
 from tests.judge.records import write

@@ -191,6 +191,7 @@ def test_power_cut_neither_loses_a_new_topic_nor_keeps_a_deleted_one(tmp_path, r
         def cut_power():
             volume.cut_power()
             server.kill()
+            server.reboot()
             volume.mount_again()
             server.start(90)
 

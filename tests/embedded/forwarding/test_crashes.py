@@ -11,7 +11,7 @@ from confluent_kafka import Consumer, TopicPartition
 
 import kstore
 from benchmarks.cloud_volume.volume import loop_volume
-from tests.durable.real_cuts import cut_power
+from tests.durable.machine import cut_power
 from tests.judge.java import wait_until
 from tests.judge.kstore import KstoreServer
 from tests.judge.topics import create_topic
@@ -37,6 +37,10 @@ class Gateway:
     def __init__(self, path, bootstrap):
         self.path, self._bootstrap = path, bootstrap
         self.writer = self.forwarder = None
+
+    @property
+    def is_running(self):
+        return self.writer is not None
 
     def start(self):
         if self.writer is None:
