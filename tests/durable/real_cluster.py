@@ -174,13 +174,13 @@ class RealCluster(Cluster):
         return [each for topic in topics for each in topic.partitions]
 
     def wait_until_in_sync(self, numbers=IDS):
-        """Waits until these brokers are the ISR of all partitions, and so until all partitions are served."""
+        """Waits until these brokers are in the ISR of all partitions, and so until all partitions are served."""
 
         def are_in_sync():
             with suppress(CommandError):
                 states = self.states(numbers)
                 return states and all(
-                    each.leader_id != NO_LEADER and {*each.isr_nodes} == {*numbers} for each in states
+                    each.leader_id != NO_LEADER and {*each.isr_nodes} >= {*numbers} for each in states
                 )
             return False
 

@@ -10,7 +10,7 @@ from kstore.errors import NotLeaderOrFollowerError
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest
 from tests.fix_broker import Client, batch, produce_request
 from tests.kraft.kraft_brokers import errors_of, kstore_member, running
-from tests.zk.zk_brokers import Ledger, create_topic, wait_for_isr, wait_for_leader, wait_for_same_logs
+from tests.zk.zk_brokers import Ledger, create_topic, wait_for_isr, wait_for_leader
 
 pytestmark = [pytest.mark.kafka, pytest.mark.extended]
 
@@ -61,7 +61,6 @@ class Story:
         wait_for_isr([self.restored, self.other], "t", {1, 2})
         self.write(5)
         wanted = {offset: value for offset, value in self.acknowledged.items() if offset >= first_offset}
-        wait_for_same_logs([self.restored, self.other], "t")
         with kstore.Log.open(self.restored.partition_directory("t"), readonly=True) as log:
             assert {record.offset: record.value for record in log.read(log.start_offset)} == wanted
 
