@@ -117,7 +117,7 @@ def supported_broker_keys() -> str:
 def safe_defaults() -> str:
     def shown(value: str) -> str:
         is_unlimited = value in map(str, (-1, NEVER_MINUTES, NO_DELIVERY_LIMIT, LONG_MAX))
-        return "no limit" if is_unlimited else f"`{value}`"
+        return "no limit" if is_unlimited else value if " " in value else f"`{value}`"
 
     def meaning(text: str) -> str:
         return re.sub(r"\b[a-z]+(\.[a-z]+)+", r"`\g<0>`", text)

@@ -74,11 +74,11 @@ class LogOptions(TypedDict, total=False):
     retention_ms: int | timedelta
     """Retention deletes a segment when all its records are older than this. -1 means no limit."""
     segment_bytes: int
-    """The size at which the log starts a new segment."""
+    """The size at which the log starts a new segment. By default, that is at about a quarter of the log's size."""
     segment_index_bytes: int
     """The largest size of a segment's index. The log starts a new segment when an index is full."""
     segment_ms: int | timedelta
-    """The age at which the log starts a new segment."""
+    """The age at which the log starts a new segment. By default, that is at about a quarter of `retention_ms`."""
 
 
 def topic_configs(options: Mapping[str, OptionValue], *, keep: bool = True, has_store: bool = False) -> dict[str, str]:
@@ -122,17 +122,21 @@ def _text_of(name: str, value: OptionValue) -> str:
 
 
 def log_config(configs: Mapping[str, str]) -> LogConfig:
-    return LogConfig.from_values({key: TOPIC_KEYS[key].parse(text) for key, text in configs.items()})
+    values = {key: TOPIC_KEYS[key].parse(text) for key, text in configs.items()}
+    return LogConfig.from_values(values).with_strict_limits(configs)
 
 
 def warn_of_large_segments(name: str, config: LogConfig) -> None:
-    """Smaller segments are not chosen by default, because they would refuse large records and delete backlogs."""
-    limits = {"bytes": (config.retention_bytes, config.segment_bytes), "ms": (config.retention_ms, config.segment_ms)}
+    """Warns of a limit that is far below the size or age which the program has set for segments."""
+    limits = {
+        "bytes": (config.retention_bytes if config.is_segment_bytes_set else -1, config.segment_bytes),
+        "ms": (config.retention_ms if config.is_segment_ms_set else -1, config.segment_ms),
+    }
     for unit, (limit, segment) in limits.items():
         if config.delete and 0 <= SEGMENT_FACTOR * limit < segment:
             logging.getLogger(__name__).warning(
                 "%s: retention_%s=%d is far below segment_%s=%d. Retention deletes only whole segments, so the log can"
-                " exceed the limit by a segment. Set segment_%s to a fraction of the limit",
+                " exceed the limit by a segment. Leave segment_%s out, or set it to a fraction of the limit",
                 *(name, unit, limit, unit, segment, unit),
             )
 

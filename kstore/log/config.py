@@ -5,7 +5,7 @@ A `LogConfig` is a value: a change makes a new one, and `PartitionLog.update_con
 (LogConfig.java, release 3.9).
 """
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from kstore._native.batches.batch import CREATE_TIME, LOG_APPEND_TIME
@@ -19,6 +19,9 @@ if TYPE_CHECKING:
 # The default `max.compaction.lag.ms` of the library and of the broker. Kafka has no limit, so the deleted values of a
 # compacted log that changes little stay in its files for ever.
 SAFE_COMPACTION_LAG_MS = 7 * 24 * 3600 * 1000
+
+# The default `message.timestamp.after.max.ms` of a broker's topics with a retention by time, as in Kafka 4.
+SAFE_TIMESTAMP_AHEAD_MS = 3600 * 1000
 
 COMPRESSION_IDS = {
     "producer": PRODUCER_COMPRESSION,
@@ -75,6 +78,11 @@ class LogConfig(NamedTuple):
     remote_copy_lag_bytes: int = _DEFAULTS["remote_copy_lag_bytes"]
     max_decompressed_message_bytes: int = _DEFAULTS["max_decompressed_message_bytes"]
     errors_deadletterqueue_group_enable: bool = _DEFAULTS["errors_deadletterqueue_group_enable"]
+    # The following fields are not topic keys. Strict limits are a safe default: segments follow the retention
+    # (`roll_limits`), each roll checks it, and no timestamp from the future holds it up (`future_timestamps`).
+    has_strict_limits: bool = False
+    is_segment_bytes_set: bool = False
+    is_segment_ms_set: bool = False
 
     @property
     def compact(self) -> bool:
@@ -87,7 +95,19 @@ class LogConfig(NamedTuple):
     @property
     def has_retention_by_time(self) -> bool:
         """True if records leave the log, or at least its disk, because of their timestamps."""
-        return self.delete and (self.retention_ms >= 0 or (self.remote_storage_enable and self.local_retention_ms >= 0))
+        return self.delete and self.max_local_age_ms >= 0
+
+    @property
+    def max_local_bytes(self) -> int:
+        """The limit on the size of the local log, or a negative number."""
+        is_own = self.remote_storage_enable and self.local_retention_bytes >= 0
+        return self.local_retention_bytes if is_own else self.retention_bytes
+
+    @property
+    def max_local_age_ms(self) -> int:
+        """The limit on the age of local records, or a negative number."""
+        is_own = self.remote_storage_enable and self.local_retention_ms >= 0
+        return self.local_retention_ms if is_own else self.retention_ms
 
     @property
     def is_tiering_turned_off(self) -> bool:
@@ -99,7 +119,7 @@ class LogConfig(NamedTuple):
 
     @property
     def max_segment_ms(self) -> int:
-        """The age at which a segment rolls.
+        """The age at which a segment rolls at the latest.
 
         In a compacted log `max.compaction.lag.ms` limits it too, because the active segment is not compacted (KIP-354).
         """
@@ -146,3 +166,11 @@ class LogConfig(NamedTuple):
 
     def with_values(self, values: "Mapping[str, ConfigValue]") -> "LogConfig":
         return self._replace(**_fields(values)) if values else self
+
+    def with_strict_limits(self, set_keys: Container[str]) -> "LogConfig":
+        """Turns `has_strict_limits` on. Somebody has set the topic keys in `set_keys`, so their values stay."""
+        return self._replace(
+            has_strict_limits=True,
+            is_segment_bytes_set=self.is_segment_bytes_set or "segment.bytes" in set_keys,
+            is_segment_ms_set=self.is_segment_ms_set or "segment.ms" in set_keys,
+        )

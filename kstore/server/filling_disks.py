@@ -39,6 +39,5 @@ def filling_disks(logs: LogManager) -> Iterator[FillingDisk]:
 
 
 def _is_limited(config: LogConfig) -> bool:
-    local_bytes = config.local_retention_bytes if config.remote_storage_enable else -1
-    has_size_limit = config.delete and max(config.retention_bytes, local_bytes) >= 0
+    has_size_limit = config.delete and config.max_local_bytes >= 0
     return config.compact or config.has_retention_by_time or has_size_limit

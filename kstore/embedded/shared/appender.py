@@ -11,7 +11,7 @@ Always true:
 import os
 from abc import abstractmethod
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
 from kstore._native.batches.batch import RecordBatch
@@ -41,6 +41,7 @@ from kstore.log.file_table import SHARED_FILE
 from kstore.log.partition.append import AppendRules
 from kstore.log.partition.rolling import check_fits_a_segment
 from kstore.log.recoveries import FlushNotes
+from kstore.log.segment.roll_limits import roll_limits
 from kstore.log.segment.segment import Segment, roll_jitter
 from kstore.log.storage.directory import (
     LOG_SUFFIX,
@@ -60,10 +61,20 @@ class Precondition(NamedTuple):
     check: Callable[[int], None]
 
 
+def _sizes_below(directory: DiskDirectory, base_offset: int) -> Iterator[int]:
+    for name in directory.names():
+        if name.endswith(LOG_SUFFIX) and name < file_name(base_offset, LOG_SUFFIX):
+            with suppress(FileNotFoundError):  # The maintainer has just deleted it.
+                yield directory.size_of(name)
+
+
 class SharedSegment(Segment):
     """The active segment without its indexes, which belong to the maintainer."""
 
-    def __init__(self, directory: DiskDirectory, base_offset: int, config: LogConfig, now_ms: int) -> None:
+    def __init__(
+        self, directory: DiskDirectory, key: TopicPartition, base_offset: int, config: LogConfig, now_ms: int
+    ) -> None:
+        limits = roll_limits(config, key, _sizes_below(directory, base_offset))
         super().__init__(
             directory,
             base_offset,
@@ -72,11 +83,11 @@ class SharedSegment(Segment):
             has_txn_index=False,
             index_interval_bytes=config.index_interval_bytes,
             max_index_bytes=config.segment_index_bytes,
-            roll_jitter_ms=roll_jitter(config),
+            roll_jitter_ms=roll_jitter(config, limits),
             now_ms=now_ms,
         )
         self.file = self._records = directory.open_records(self._name(LOG_SUFFIX), create=True)
-        self._segment_bytes, self._segment_ms, self._index_full = config.segment_bytes, config.max_segment_ms, False
+        self.roll_limits, self._segment_bytes, self._index_full = limits, limits.max_bytes, False
 
     def grow_to(self, size: int) -> None:
         set_size(self.file, size)
@@ -184,7 +195,8 @@ class Appender(Guard, AppenderCore):
     def _segment_at(self, end: LogEnd) -> SharedSegment:
         segment = self._written.get(end.base_offset)
         if segment is None:
-            segment = SharedSegment(self._directory, end.base_offset, self.config, self.clock.now_ms())
+            now_ms = self.clock.now_ms()
+            segment = SharedSegment(self._directory, self.topic_partition, end.base_offset, self.config, now_ms)
             if segment.file.size_in_bytes < end.size:
                 raise self._shared(self._log_dir.fail("opening", OSError(f"{segment.file.path} has lost records")))
             self.page.raise_to(OPENED_OFFSET, end.offset)

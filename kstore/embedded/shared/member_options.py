@@ -8,6 +8,7 @@ from enum import IntEnum
 from typing import NamedTuple
 
 from kstore.log.config import LogConfig
+from kstore.log.topic_keys import TOPIC_KEYS
 
 
 class Subject(IntEnum):
@@ -27,7 +28,7 @@ class MemberOptions(NamedTuple):
 
 
 def options_of_member(config: LogConfig, readers: Iterable[str] | None) -> MemberOptions:
-    options = {name: str(each) for name, each in config._asdict().items()}
+    options = {name: str(each) for name, each in config._asdict().items() if name.replace("_", ".") in TOPIC_KEYS}
     options = {"delete_finished": str(None if readers is None else list(readers)), **options}
     subjects = {
         Subject.ALL: sorted(options.items()),

@@ -60,6 +60,6 @@ def _roll_due_ms(log: PartitionLog, now_ms: int, monotonic_ms: int | None) -> in
     trim_ms = deleted_head.due_ms(log) if log.log_start_offset > active.base_offset else LONG_MAX
     if not (log.config.compact or log.config.remote_storage_enable):
         return trim_ms
-    length_ms = log.config.max_segment_ms - active.roll_jitter_ms
+    length_ms = active.roll_limits.max_age_ms - active.roll_jitter_ms
     delay = active.roll_delay = renewed(active.roll_delay, active.began_ms, length_ms)
     return min(trim_ms, delay.due_ms if monotonic_ms is None else delay.earliest_end_ms(now_ms, monotonic_ms))

@@ -27,6 +27,7 @@ from kstore.log.dirs.background_work import (
 )
 from kstore.log.dirs.clean_shutdown import mark_clean_shutdown
 from kstore.log.dirs.idle_segments import roll_idle_segments
+from kstore.log.dirs.kept_space import kept_space
 from kstore.log.dirs.log_dirs import end_incarnation
 from kstore.log.dirs.log_table import LogTable
 from kstore.log.dirs.parallel import run_all
@@ -48,7 +49,7 @@ from kstore.log.storage.disk_space import (
     RESERVE_BYTES_PER_PARTITION,
     needs_space_for_empty_files,
 )
-from kstore.log.storage.log_dir import CHECKPOINTS, DeletedFiles, LogDir
+from kstore.log.storage.log_dir import BROKER_POLICY, CHECKPOINTS, DeletedFiles, LogDir
 from kstore.model import LONG_MAX
 from kstore.rate_limited_logger import RateLimitedLogger
 
@@ -96,6 +97,12 @@ def _take_unlinks(log_dir: LogDir, is_due: Callable[[DeletedFiles], bool]) -> li
 def _may_have_old_data(log: PartitionLog) -> bool:
     has_limit = log.config.compact or max(log.config.retention_ms, log.config.retention_bytes) >= 0
     return has_limit or log.log_start_offset > log.segments.first.base_offset
+
+
+def _advance_watches(logs: Iterable[PartitionLog], monotonic_ms: int) -> None:
+    for log in logs:
+        if log.future_watch is not None:
+            log.future_watch.advance(monotonic_ms)
 
 
 def _flush_due_ms(log: PartitionLog, now_ms: int, monotonic_ms: int) -> int:
@@ -171,6 +178,7 @@ class LogManager(LogTable):
         self._flush_ms_agenda = Agenda(self.logs, self.dirs)
         self._flush_messages_agenda = Agenda(self.logs, self.dirs)
         self._to_release: list[PartitionLog] = []
+        self._kept_reasons: dict[LogDir, set[tuple[str, str]]] = {}
         # The counts of opened files and of changes when unused files were last closed.
         self._counts_at_sweep: tuple[int, ...] = ()
         self._rarely = RateLimitedLogger(logger)
@@ -187,6 +195,8 @@ class LogManager(LogTable):
             "full_disk": FULL_DISK_RETENTION_MS,
         }
         self.first_retention_ms = retention_check_ms if first_retention_ms is None else first_retention_ms
+        # True until the first round of a broker, whose delay lets an operator raise a retention after a restore.
+        self._spares_loaded_logs = first_retention_ms is not None
         self._due: dict[str, int] = {}
 
     def add_cleaner(self) -> None:
@@ -215,10 +225,14 @@ class LogManager(LogTable):
                     log.remove_expired_producers(now_ms)
                     self._producer_agenda.postpone(log, log.producer_state.next_expiry_ms())
         if self._is_due("retention", monotonic_ms):
-            self._queue_retention(self._retention_agenda.due_logs(now_ms, monotonic_ms))
+            self._spares_loaded_logs = False
+            logs = self._retention_agenda.due_logs(now_ms, monotonic_ms)
+            _advance_watches(logs, monotonic_ms)
+            self._queue_retention(logs)
+        self._queue_rolled_logs()
         work += self.continue_retention(now_ms)
         if self._is_due("full_disk", monotonic_ms):
-            work += self._free_space(now_ms)
+            work += self._free_space(now_ms, monotonic_ms)
         if self._is_due("idle_segments", monotonic_ms):
             rolls = not self.has_cleaner or self.cleaner.config.enable
             logs = self._roll_agenda.due_logs(now_ms, monotonic_ms)
@@ -249,6 +263,15 @@ class LogManager(LogTable):
         """
         self._retention_rolls = True
         self._queue_retention(filter(_may_have_old_data, logs))
+
+    def _queue_rolled_logs(self) -> None:
+        """Applies retention after a roll, because a log can grow far beyond its limit before the next round."""
+        for log_dir in self.dirs:
+            if log_dir.rolled_partitions:
+                logs = filter(_may_have_old_data, filter(None, map(self.logs.get, log_dir.rolled_partitions)))
+                is_spared = self._spares_loaded_logs
+                self._queue_retention(log for log in logs if not (is_spared and log.segments.first.was_loaded))
+                log_dir.rolled_partitions.clear()
 
     def _queue_retention(self, logs: Iterable[PartitionLog]) -> None:
         """Logs that are already waiting keep their places, so each one gets its turn."""
@@ -294,17 +317,28 @@ class LogManager(LogTable):
         if self._due:
             self._due["full_disk"] = 0
 
-    def _free_space(self, now_ms: int) -> list[Work]:
+    def _free_space(self, now_ms: int, monotonic_ms: int) -> list[Work]:
         """Applies retention on full disks, and ends the delays of their deleted files."""
         work: list[Work] = []
         for log_dir in self.live_dirs:
             if not log_dir.space.is_full:
+                self._kept_reasons.pop(log_dir, None)
                 continue
+            _advance_watches(self.logs_in(log_dir), monotonic_ms)
             work += self._delete_old_segments(self.logs_in(log_dir), now_ms)
             self._end_delays(log_dir)
+            if not (work or log_dir.files_to_unlink) and log_dir.policy is BROKER_POLICY:
+                self._explain_kept_space(log_dir)
             if self._checkpoints.has_changed(log_dir, LOG_START_OFFSET_CHECKPOINT):
                 self._write_log_starts(log_dir)
         return work
+
+    def _explain_kept_space(self, log_dir: LogDir) -> None:
+        """Warns once of each limit or deletion that frees no more of a broker's full disk."""
+        kept = {(each.topic, each.reason): each for each in kept_space(self.logs_in(log_dir)) if each.reason}
+        for key in kept.keys() - self._kept_reasons.get(log_dir, ()):
+            logger.warning("%s: retention frees no more of the full disk. %s", log_dir.path, kept[key])
+        self._kept_reasons[log_dir] = set(kept)
 
     def _write_log_starts(self, log_dir: LogDir) -> None:
         """Writes the log starts of a full disk, so that deleted records do not return after a crash.

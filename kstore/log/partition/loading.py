@@ -31,6 +31,7 @@ from kstore.log.partition.recovery import Recovery, SegmentOverflowError
 from kstore.log.producers.producer_replay import needs_snapshot, rebuild_producer_state, take_snapshot
 from kstore.log.producers.producer_state import ProducerState
 from kstore.log.segment.damaged_end import restore_last_offset
+from kstore.log.segment.roll_limits import roll_limits
 from kstore.log.segment.segment import Segment, create_segment, roll_jitter
 from kstore.log.segment.segment_split import split_segment
 from kstore.log.segment.segments import Segments
@@ -151,12 +152,13 @@ def _load_once(options: LoadOptions) -> LoadedLog:
         state.truncate_fully_and_start_at(log_start_offset)
         log_end_offset = log_start_offset
         clean_shutdown = False
+    limits = roll_limits(options.config, options.topic_partition)
     if not len(segments):
-        segments.add(create_segment(directory, log_start_offset, options.config, now_ms))
+        segments.add(create_segment(directory, log_start_offset, options.config, limits, now_ms))
     active = segments.active
     active.become_writable()
     active.load_max_timestamp()
-    active.roll_jitter_ms = roll_jitter(options.config)
+    active.roll_jitter_ms = roll_jitter(options.config, limits)
 
     if options.marks_gap and head and head[0] < segments.first.base_offset:
         _keep_start(options, segments, head[0])
@@ -204,9 +206,9 @@ def _load_once(options: LoadOptions) -> LoadedLog:
 
 def _keep_start(options: LoadOptions, segments: Segments, start_offset: int) -> None:
     """Puts an empty segment in the place of the removed oldest ones. If this replica leads, the repair fills it."""
-    segment = create_segment(
-        options.directory, start_offset, options.config._replace(preallocate=False), options.now_ms
-    )
+    config = options.config._replace(preallocate=False)
+    limits = roll_limits(config, options.topic_partition)
+    segment = create_segment(options.directory, start_offset, config, limits, options.now_ms)
     segment.flush_indexes()
     segment.become_sealed()
     segments.add(segment)

@@ -14,10 +14,12 @@ from kstore.log.config import LogConfig
 from kstore.log.file_table import LOG_START_OFFSET_CHECKPOINT
 from kstore.log.partition.append import AppendRules
 from kstore.log.partition.durability import Change, Durability
+from kstore.log.partition.future_timestamps import FutureWatch
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.loading import LoadedLog
 from kstore.log.segment.cold_ends import ColdEnds, find_cold_ends
+from kstore.log.segment.roll_limits import RollLimits, roll_limits
 from kstore.log.segment.segment import Segment
 from kstore.log.storage.delay import Delay
 from kstore.model import LONG_MAX
@@ -25,6 +27,7 @@ from kstore.model import LONG_MAX
 
 class LogState(LogCore):
     __slots__ = (
+        "_deleted_by_size",
         "_durability",
         "_first_dirty_offset",
         "_truncations",
@@ -34,6 +37,7 @@ class LogState(LogCore):
         "doubtful_gaps",
         "flush_delay",
         "future_segments",
+        "future_watch",
         "gap_offset",
         "generation",
         "last_flush_ms",
@@ -99,6 +103,10 @@ class LogState(LogCore):
         self.cleaner_notes = loaded.cleaner_notes
         # Base offsets of the segments in which the last run of retention found a timestamp from the future.
         self.future_segments: tuple[int, ...] = ()
+        # Exists while some of them are further ahead than the log allows.
+        self.future_watch: FutureWatch | None = None
+        # The delays and sizes of the segments that `retention.bytes` has deleted last.
+        self._deleted_by_size: tuple[tuple[Delay, int], ...] = ()
         # The last run of retention has found that another one is needless before this time, unless the log changes.
         self.retention_due_ms = 0
         # True if the last records may be lost.
@@ -132,10 +140,15 @@ class LogState(LogCore):
         self.config = config
         self.producer_state.keeps_first_snapshot = self.may_be_tiered
         self._rules = AppendRules(self.topic_partition, config)
-        self._active.set_roll_limits(config.segment_bytes, config.max_segment_ms)
+        self._active.set_roll_limits(self.roll_limits_at(self._active.base_offset))
         if config.flush_ms < LONG_MAX:
             self.log_dir.has_flush_interval = True
         self.note_change()
+
+    def roll_limits_at(self, base_offset: int) -> RollLimits:
+        """The limits of an active segment that begins at this offset."""
+        sizes = (segment.size for segment in self.segments if segment.base_offset < base_offset)
+        return roll_limits(self.config, self.topic_partition, sizes)
 
     @property
     def first_dirty_offset(self) -> int:

@@ -31,6 +31,7 @@ from kstore.log.partition.damage import UnexpectedAppendOffsetError
 from kstore.log.partition.durability import Change
 from kstore.log.partition.flush import wait_for_disk
 from kstore.log.partition.flush_job import FlushJob
+from kstore.log.partition.future_timestamps import FutureWatch, latest_valid_timestamp
 from kstore.log.partition.gaps import NO_GAP
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.loading import load, write_partial
@@ -43,7 +44,14 @@ from kstore.log.segment.swaps import withdraw_swaps
 from kstore.log.storage.cleaner_notes import NO_NOTES, CleanerNotes, write_notes
 from kstore.log.storage.copy_mark import CopyMark
 from kstore.log.storage.delay import Delay
-from kstore.log.storage.directory import DELETED_SUFFIX, SWAP_SUFFIX, DiskDirectory, format_partition_metadata
+from kstore.log.storage.directory import (
+    DELETED_SUFFIX,
+    LOG_SUFFIX,
+    SWAP_SUFFIX,
+    DiskDirectory,
+    file_name,
+    format_partition_metadata,
+)
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import DeletedFiles, LogDir
@@ -55,6 +63,7 @@ logger = logging.getLogger(__name__)
 
 # File descriptors that a truncation needs: three files of the segment, a snapshot, another segment and the directory.
 TRUNCATION_DESCRIPTORS = 8
+DEFAULT_DELETE_DELAY_MS = LogConfig().file_delete_delay_ms
 
 __all__ = [
     "HIGH_WATERMARK",
@@ -460,7 +469,7 @@ class PartitionLog(LogState):
         # The leader of a tiered partition applies its limits, and moves the log start (rule release-last).
         has_limits = config.delete and self.tiered_note is None
         verdict = deletable_segments(
-            facts,
+            self._with_arrival_times(facts, now_ms, wait) if has_limits else facts,
             high_watermark=self.high_watermark,
             log_start_offset=self.log_start_offset,
             retention_bytes=config.retention_bytes,
@@ -495,7 +504,9 @@ class PartitionLog(LogState):
         sealed = min(verdict.segments, len(segments) - 1)
         if sealed:
             self.maybe_increment_log_start_offset(ends[sealed - 1])
-            self._remove_segments(segments[:sealed], now_ms)
+            delay = self._remove_segments(segments[:sealed], now_ms)
+            if verdict.by_size:
+                self._limit_deleted_files(delay, sum(segment.size for segment in segments[:sealed]))
         if sealed < verdict.segments and not (wait and self.rolls_itself) and self.postpone_roll():
             return sealed
         if sealed < verdict.segments:
@@ -505,6 +516,43 @@ class PartitionLog(LogState):
             self.maybe_increment_log_start_offset(ends[sealed])
             self._remove_segments(segments[sealed:], now_ms)
         return verdict.segments
+
+    def _with_arrival_times(self, facts: list[SegmentFacts], now_ms: int, wait: bool) -> list[SegmentFacts]:
+        """Replaces timestamps that are too far ahead. Raises KafkaStorageError, and without `wait` NotCachedError."""
+        latest = latest_valid_timestamp(self.config, now_ms)
+        if all(each.largest_timestamp <= latest for each in facts):
+            self.future_watch = None
+            return facts
+
+        def modified_ms(base_offset: int) -> int:
+            try:
+                return self.directory.modified_ms(file_name(base_offset, LOG_SUFFIX), wait=wait)
+            except FileNotFoundError:  # The segment is missing, or a compaction is replacing it.
+                return now_ms
+
+        watch = self.future_watch = self.future_watch or FutureWatch()
+        try:
+            return watch.with_arrival_times(facts, latest, modified_ms, now_ms)
+        except NotCachedError as error:
+            self.attach_warmup(error, _read_file_times)
+            raise
+        except OSError as error:
+            raise self.log_dir.io_error(f"looking for old segments of {self.topic_partition}", error) from error
+
+    def _limit_deleted_files(self, delay: Delay, size: int) -> None:
+        """Ends the delays of earlier deletions once their files exceed `retention.bytes` too.
+
+        Otherwise the disk would also have to hold all that producers write within `file.delete.delay.ms`.
+        """
+        config, earlier = self.config, self._deleted_by_size
+        if not config.has_strict_limits or config.file_delete_delay_ms != DEFAULT_DELETE_DELAY_MS:
+            return
+        earlier = tuple((each, size) for each, size in earlier if each.due_ms > delay.began_ms)
+        if sum(size for _, size in earlier) + size > config.retention_bytes:
+            for each, _ in earlier:
+                each.end()
+            earlier = ()
+        self._deleted_by_size = (*earlier, (delay, size))
 
     def sync_readers(self) -> None:
         """Any thread may call it. It ignores errors, because retention has to free the space in any case."""
@@ -519,24 +567,28 @@ class PartitionLog(LogState):
         return set()
 
     def _note_future_segments(self, found: list[SegmentFacts], now_ms: int) -> None:
-        """Warns once of each segment. None is deleted early, because the wrong clock may be the broker's."""
+        """Warns once of each segment."""
         known = set(self.future_segments)
         self.future_segments = tuple(segment.base_offset for segment in found)
         if new := [segment for segment in found if segment.base_offset not in known]:
             logger.warning(
-                "%s: timestamp from the future, segment=%d timestamp=%d ahead_s=%d segments=%d. Until then retention.ms"
-                " and min.compaction.lag.ms keep this segment and all later ones. DeleteRecords and retention.bytes"
-                " remove them, and message.timestamp.after.max.ms refuses such records",
+                "%s: timestamp from the future, segment=%d timestamp=%d ahead_s=%d segments=%d. %s. DeleteRecords and"
+                " retention.bytes remove them, and message.timestamp.after.max.ms refuses such records",
                 self.topic_partition,
                 new[0].base_offset,
                 new[0].largest_timestamp,
                 (new[0].largest_timestamp - now_ms) // 1000,
                 len(found),
+                "Until then retention.ms and min.compaction.lag.ms keep this segment and all later ones"
+                if self.future_watch is None
+                else "For such segments retention.ms counts from their arrival, but min.compaction.lag.ms does not",
             )
 
-    def _remove_segments(self, segments: list[Segment], now_ms: int, *, keep_snapshot_at: int = -1) -> None:
-        """Removes segments. Their files are renamed now and unlinked later, because readers may use them."""
+    def _remove_segments(self, segments: list[Segment], now_ms: int, *, keep_snapshot_at: int = -1) -> Delay:
+        """Removes segments. Their files are renamed now, and unlinked after the returned delay, because readers may use
+        them."""
         names: list[str] = []
+        delay = Delay(now_ms, self.config.file_delete_delay_ms)
         moves_start = self.segments.first in segments and self.segments.first.base_offset != keep_snapshot_at
         if moves_start and self.log_dir.stores_starts:
             self.sync_soon(rewrites_epochs=True)
@@ -559,10 +611,11 @@ class PartitionLog(LogState):
             raise self.log_dir.fail(f"deleting segments of {self.topic_partition}", error) from error
         finally:
             if names:
-                files = DeletedFiles(self.directory, names, Delay(now_ms, self.config.file_delete_delay_ms))
+                files = DeletedFiles(self.directory, names, delay)
                 self.log_dir.files_to_unlink.append(
                     files._replace(is_needed=self._awaits_start) if moves_start else files
                 )
+        return delay
 
     def _awaits_start(self) -> bool:
         """True while only the renamed files show that the oldest segments were deleted (rule start-before-unlink).
@@ -693,7 +746,7 @@ class PartitionLog(LogState):
                 self.on_names_changed()
             active.become_writable()
             active.truncate_to(offset, now_ms)
-            active.set_roll_limits(self.config.segment_bytes, self.config.max_segment_ms)
+            active.set_roll_limits(self.roll_limits_at(active.base_offset))
         except OSError as error:
             raise self.log_dir.fail(f"truncating {self.topic_partition}", error) from error
         self._after_truncation(offset, min(offset, self.log_start_offset), now_ms)
@@ -720,7 +773,7 @@ class PartitionLog(LogState):
         try:
             # This comes first, because after a crash an old snapshot at `offset` would fit the new segment.
             self.producer_state.truncate_fully_and_start_at(offset)
-            segment = create_segment(self.directory, offset, self.config, now_ms)
+            segment = create_segment(self.directory, offset, self.config, self.roll_limits_at(offset), now_ms)
             self.segments.add(segment)
             self._active = segment
             self.store_cleaner_notes(NO_NOTES)
@@ -774,6 +827,7 @@ class PartitionLog(LogState):
         self.note_change()
         self.on_names_changed()
         self._durability.txn_index_base = -1
+        self.future_watch = None
         self.sync_before_append(Change.TRUNCATION)
         self.log_end_offset = end_offset
         self.log_start_offset = log_start_offset
@@ -856,6 +910,11 @@ class PartitionLog(LogState):
         """Closes the files. Only index entries that are still in memory are written."""
         for segment in self.segments:
             segment.close_handles()
+
+
+def _read_file_times(log: LogState) -> None:
+    for segment in log.segments:
+        log.directory.modified_ms(file_name(segment.base_offset, LOG_SUFFIX))
 
 
 def _read_timestamps(log: LogState) -> None:

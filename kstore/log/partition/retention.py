@@ -37,7 +37,7 @@ class Verdict(NamedTuple):
 
 
 def future_segments(segments: Sequence[SegmentFacts], now_ms: int) -> list[SegmentFacts]:
-    """The segments with a timestamp from the future. Limits on the age keep them, and all segments after them."""
+    """The segments with a timestamp from the future. `future_timestamps` says how long retention keeps them."""
     return [segment for segment in segments if segment.size and segment.largest_timestamp > now_ms + CLOCK_SKEW_MS]
 
 

@@ -77,7 +77,7 @@ def roll(log: LogState, *, now_ms: int, expected_next_offset: int = 0) -> Segmen
                     file_name(new_offset, suffix),
                 )
         log.on_names_changed()
-        segment = create_segment(log.directory, new_offset, log.config, now_ms)
+        segment = create_segment(log.directory, new_offset, log.config, log.roll_limits_at(new_offset), now_ms)
     except OSError as error:
         raise log.log_dir.io_error(f"rolling a segment of {log.topic_partition}", error) from error
     try:
@@ -93,6 +93,8 @@ def roll(log: LogState, *, now_ms: int, expected_next_offset: int = 0) -> Segmen
     log.producer_state.map_end_offset = new_offset
     take_snapshot(log.producer_state, log.log_dir)
     log.log_dir.unflushed_partitions.append(log.topic_partition)
+    if log.config.has_strict_limits and log.config.delete:
+        log.log_dir.rolled_partitions[log.topic_partition] = None
     return segment
 
 

@@ -11,9 +11,10 @@ from contextlib import suppress
 from functools import partial
 
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
-from kstore.log.config import LogConfig
+from kstore.log.config import SAFE_TIMESTAMP_AHEAD_MS, LogConfig
 from kstore.log.file_table import TRUNCATION_MARK
 from kstore.log.segment import segment_reader
+from kstore.log.segment.roll_limits import RollLimits
 from kstore.log.segment.segment_files import MAX_RELATIVE_OFFSET, NOT_LOADED, SegmentFiles
 from kstore.log.segment.segment_reader import is_time_of, leads_to
 from kstore.log.segment.transaction_index import AbortedTxn
@@ -81,10 +82,9 @@ class Segment(SegmentFiles):
         segment._rolling_timestamp = NO_TIMESTAMP
         return segment
 
-    def set_roll_limits(self, segment_bytes: int, segment_ms: int) -> None:
+    def set_roll_limits(self, limits: RollLimits) -> None:
         """Prepares the active segment for appends: opens its files and sets the limits for `fits`."""
-        self._segment_bytes = segment_bytes
-        self._segment_ms = segment_ms
+        self.roll_limits, self._segment_bytes = limits, limits.max_bytes
         _ = self.records
         self._index_full = self.offset_index.is_full or self.time_index.is_full
         self._set_roll_times(self.first_batch_timestamp())
@@ -97,11 +97,19 @@ class Segment(SegmentFiles):
         """
         self._rolling_timestamp = first_timestamp
         self._roll_timestamp = self._roll_clock_ms = LONG_MAX
-        max_age_ms = self._segment_ms - self.roll_jitter_ms
+        limits = self.roll_limits
+        max_age_ms = limits.max_age_ms - self.roll_jitter_ms
         if first_timestamp >= 0:
             self._roll_timestamp = min(first_timestamp + max_age_ms, LONG_MAX)
         elif self.size:
             self._roll_clock_ms = min(self.created_ms + max_age_ms, LONG_MAX)
+        if first_timestamp >= 0 and limits.retention_ms >= 0:
+            # Records that arrive expired share a segment, or each batch of a backfill could get its own.
+            expired = min(self.created_ms - limits.retention_ms, first_timestamp + limits.max_expired_age_ms)
+            self._roll_timestamp = max(self._roll_timestamp, expired)
+            if first_timestamp > self.created_ms + SAFE_TIMESTAMP_AHEAD_MS:
+                # The timestamp may be from the future, and then no later one would end the segment.
+                self._roll_clock_ms = min(self.created_ms + max_age_ms, LONG_MAX)
 
     @property
     def began_ms(self) -> int:
@@ -228,7 +236,9 @@ class Segment(SegmentFiles):
             self.records.flush()
 
 
-def create_segment(directory: Directory, base_offset: int, config: LogConfig, now_ms: int) -> Segment:
+def create_segment(
+    directory: Directory, base_offset: int, config: LogConfig, limits: RollLimits, now_ms: int
+) -> Segment:
     """Creates the active segment of a log. Raises OSError."""
     create = partial(
         Segment.create,
@@ -236,25 +246,25 @@ def create_segment(directory: Directory, base_offset: int, config: LogConfig, no
         base_offset,
         index_interval_bytes=config.index_interval_bytes,
         max_index_bytes=config.segment_index_bytes,
-        roll_jitter_ms=roll_jitter(config),
+        roll_jitter_ms=roll_jitter(config, limits),
         now_ms=now_ms,
     )
     try:
-        segment = create(preallocate=config.segment_bytes if config.preallocate else 0)
+        segment = create(preallocate=limits.max_bytes if config.preallocate else 0)
     except OSError as error:
         if not config.preallocate or error.errno not in NO_SPACE:
             raise
         # Retention needs a new segment before it can delete the active one.
         _rarely.log("preallocate", logging.WARNING, "%s: new segment is not preallocated: %s", directory.path, error)
         segment = create()
-    segment.set_roll_limits(config.segment_bytes, config.max_segment_ms)
+    segment.set_roll_limits(limits)
     return segment
 
 
-def roll_jitter(config: LogConfig) -> int:
+def roll_jitter(config: LogConfig, limits: RollLimits) -> int:
     """A random part of `segment.jitter.ms`. The segment rolls so much earlier, so that not all logs roll at once."""
     if config.segment_jitter_ms == 0:
         return 0
     import random
 
-    return random.randrange(min(config.segment_jitter_ms, config.max_segment_ms))
+    return random.randrange(min(config.segment_jitter_ms, limits.max_age_ms))

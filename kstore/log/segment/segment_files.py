@@ -18,6 +18,7 @@ from kstore._native.storage.index import OffsetIndex, TimeIndex
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.segment.damaged_range import DamagedRange
 from kstore.log.segment.health import SegmentHealth
+from kstore.log.segment.roll_limits import RollLimits
 from kstore.log.segment.transaction_index import TransactionIndex
 from kstore.log.storage.checkpoint_file import TXN_INDEX_SUFFIX
 from kstore.log.storage.delay import Delay
@@ -32,6 +33,7 @@ _rarely = RateLimitedLogger(logger)
 MAX_RELATIVE_OFFSET = 2**31 - 1
 
 NOT_LOADED = -(2**63)  # A timestamp that is read from the files when it is first needed.
+_NO_ROOM = RollLimits(0, 0)
 
 
 class SegmentFiles(SegmentCore):
@@ -39,7 +41,6 @@ class SegmentFiles(SegmentCore):
         "_directory",
         "_rebuilt",
         "_rolling_timestamp",
-        "_segment_ms",
         "_writable",
         "created_ms",
         "health",
@@ -48,6 +49,7 @@ class SegmentFiles(SegmentCore):
         "max_index_bytes",
         "roll_delay",
         "roll_jitter_ms",
+        "roll_limits",
         "suffix",
         "txn_index",
         "was_loaded",
@@ -96,7 +98,7 @@ class SegmentFiles(SegmentCore):
         self._rolling_timestamp = NOT_LOADED
         # Limits for `fits`. `set_roll_limits` sets them in the active segment.
         self._last_possible_offset = min(base_offset + MAX_RELATIVE_OFFSET, LONG_MAX)
-        self._segment_bytes = self._segment_ms = 0
+        self.roll_limits, self._segment_bytes = _NO_ROOM, 0
         self._roll_timestamp = self._roll_clock_ms = -LONG_MAX
         self._index_full = True
         self._records: RecordsFile | None = None

@@ -176,6 +176,7 @@ class LogDir(LogDirCore):
         "policy",
         "refuses_losses",
         "replayed_segments",
+        "rolled_partitions",
         "to_check",
         "unflushed_partitions",
         "was_durable",
@@ -205,6 +206,8 @@ class LogDir(LogDirCore):
         self.partition_dirs_created = 0
         self.partition_dirs_synced = 0
         self.unflushed_partitions: list[TopicPartition] = []
+        # The partitions whose retention is to be checked, because they have rolled.
+        self.rolled_partitions: dict[TopicPartition, None] = {}
         self.files_to_unlink: list[DeletedFiles] = []
         # The partitions that have noted a change since the last `collect_changes`, which counts `change_round` up.
         self.changed_partitions: dict[TopicPartition, None] = {}

@@ -7,7 +7,7 @@ is generated from this one.
 from collections.abc import Container
 from typing import NamedTuple
 
-from kstore.log.config import SAFE_COMPACTION_LAG_MS, LogConfig
+from kstore.log.config import SAFE_COMPACTION_LAG_MS, SAFE_TIMESTAMP_AHEAD_MS, LogConfig
 from kstore.model import LONG_MAX
 
 # The kinds of brokers.
@@ -19,6 +19,7 @@ NO_DELIVERY_LIMIT = 2**15 - 1
 
 REDELIVERY_DELAY = "redelivery delay in ms"
 LONGEST_REDELIVERY_DELAY_MS = 30_000
+SEGMENT_LIMITS = "size and age of a segment"
 
 
 class SafeDefault(NamedTuple):
@@ -47,6 +48,13 @@ _ROWS = (
         other_keys=("log.retention.minutes", "log.retention.ms"),
     ),
     SafeDefault(
+        SEGMENT_LIMITS,
+        "a quarter of the partition and of its retention",
+        "1 GiB and seven days",
+        "A limit takes effect, even in a small partition or after a timestamp from the future. Each new segment starts"
+        " a retention check. A segment.bytes or segment.ms that you have set still applies",
+    ),
+    SafeDefault(
         "offsets.retention.minutes", str(NEVER_MINUTES), "10080", "A group's offsets are kept until you delete them"
     ),
     SafeDefault(
@@ -72,7 +80,7 @@ _ROWS = (
     ),
     SafeDefault(
         "log.message.timestamp.after.max.ms",
-        "3600000",
+        str(SAFE_TIMESTAMP_AHEAD_MS),
         str(LONG_MAX),
         "A topic with a retention by time refuses a timestamp that is more than an hour ahead",
         other_keys=("log.message.timestamp.difference.max.ms",),
@@ -132,4 +140,4 @@ def with_topic_defaults(config: LogConfig, own_keys: Container[str], defaults: d
     if (size := defaults.get("max.decompressed.message.bytes")) and "max.decompressed.message.bytes" not in own_keys:
         highest = int(SAFE_DEFAULTS["max.decompressed.message.bytes"].kafkas_value)
         config = config._replace(max_decompressed_message_bytes=min(max(int(size), config.max_message_bytes), highest))
-    return config
+    return config.with_strict_limits(own_keys) if SEGMENT_LIMITS in defaults else config

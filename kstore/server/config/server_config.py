@@ -604,6 +604,9 @@ class ServerConfig:
         }
         if "min.insync.replicas" in self.safe_defaults:
             applied = applied._replace(min_insync_replicas=MIN_ISR_BY_REPLICAS)
+        if applied.has_strict_limits:
+            set_keys = [name for name, keys in BROKER_SYNONYMS.items() if any(self.is_set(key) for key, _ in keys)]
+            applied = applied.with_strict_limits(set_keys)
         self.default_log_config = applied
         if self.is_durable and (count := self.default_log_config.flush_messages) > 1:
             self.warnings.append(

@@ -3,6 +3,7 @@ them."""
 
 from collections.abc import Iterable, Iterator
 
+from kstore.log.dirs.kept_space import kept_space
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.health import State
 from kstore.protocol.messages.describe_cluster import DescribeClusterResponse
@@ -98,7 +99,9 @@ def _of_disks(context: Context) -> Iterator[Problem]:
             detail = "" if disk.is_slow else "it responds again, and is on probation"
             yield Problem(kind=ProblemKind.HUNG_DISK, since_ms=now_ms - disk.stalled_ms, log_dir=path, detail=detail)
         if log_dir.space.is_full:
-            yield Problem(kind=ProblemKind.FULL_DISK, since_ms=damage.full_ms.get(path, now_ms), log_dir=path)
+            since_ms = damage.full_ms.get(path, now_ms)
+            detail = "; ".join(map(str, kept_space(context.replicas.logs.logs_in(log_dir))))
+            yield Problem(kind=ProblemKind.FULL_DISK, since_ms=since_ms, log_dir=path, detail=detail)
 
 
 def _of_filling_disks(context: Context) -> Iterator[Problem]:

@@ -1,5 +1,6 @@
 """Writing and cutting a segment. The cases are those of Kafka's LogSegmentTest."""
 
+from kstore.log.segment.roll_limits import RollLimits
 from tests.log.build import NOW, batch
 from tests.log.build_segment import add, found, reopened, segment
 from tests.log.memory_directory import MemoryDirectory
@@ -53,13 +54,13 @@ def test_first_batch_decides_when_to_roll() -> None:
     add(made, 41, timestamp=NOW + 500)
     again = reopened(directory, made.size)
     assert again.first_batch_timestamp() == NOW
-    again.set_roll_limits(1 << 20, 1000)
+    again.set_roll_limits(RollLimits(1 << 20, 1000))
     assert again.fits(SIZE, 42, NOW + 1000, NOW)
     assert not again.fits(SIZE, 42, NOW + 1001, NOW)
 
 
 def test_relative_offset_must_fit() -> None:
     made = segment(0)
-    made.set_roll_limits(1 << 20, 1 << 40)
+    made.set_roll_limits(RollLimits(1 << 20, 1 << 40))
     assert made.fits(SIZE, 2**31 - 1, NOW, NOW)
     assert not made.fits(SIZE, 2**31, NOW, NOW)

@@ -2,15 +2,16 @@
 
 import pytest
 
-from kstore.model import LONG_MAX
+from kstore.log.segment.roll_limits import roll_limits
+from kstore.model import LONG_MAX, TopicPartition
 from kstore.server.config.config_keys import OWN_KEYS, broker_key
 from kstore.server.config.describe_config import describe_broker
 from kstore.server.config.dynamic_config import check_topic
-from kstore.server.config.safe_defaults import NO_DELIVERY_LIMIT, REDELIVERY_DELAY, SAFE_DEFAULTS
+from kstore.server.config.safe_defaults import NO_DELIVERY_LIMIT, REDELIVERY_DELAY, SAFE_DEFAULTS, SEGMENT_LIMITS
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.groups.group_configs import DEAD_LETTER_TOPIC, DELIVERY_LIMIT, GROUP_KEYS, describe_group
 from kstore.server.main import main
-from kstore.server.metadata.catalog import describe_applied
+from kstore.server.metadata.catalog import describe_applied, log_config
 
 HOUR_MS, WEEK_MS = 3_600_000, 604_800_000
 CLUSTER = "zookeeper.connect=localhost:2181"
@@ -27,7 +28,9 @@ def applied(key, own, *overrides, replicas=1):
     return int(entry.value)
 
 
-@pytest.mark.parametrize("name", sorted(SAFE_DEFAULTS.keys() - {REDELIVERY_DELAY, "transaction.version"}))
+@pytest.mark.parametrize(
+    "name", sorted(SAFE_DEFAULTS.keys() - {REDELIVERY_DELAY, SEGMENT_LIMITS, "transaction.version"})
+)
 def test_table_has_kafkas_value_and_its_key_selects_it(name):
     key = OWN_KEYS.get(name) or broker_key(name) or GROUP_KEYS[name]
     config = config_with(CLUSTER, KAFKA)
@@ -67,6 +70,23 @@ def test_records_are_kept_until_somebody_sets_a_retention(own, overrides, expect
 )
 def test_only_a_retention_by_time_limits_future_timestamps(own, overrides, expected):
     assert applied(AHEAD, own, *overrides) == expected
+
+
+@pytest.mark.parametrize(
+    ("own", "overrides", "is_smaller", "is_younger"),
+    [
+        ({}, [], True, True),
+        ({}, [KAFKA], False, False),
+        ({"segment.bytes": str(2**30)}, [], False, True),
+        ({"segment.ms": str(WEEK_MS)}, [], True, False),
+        ({}, [f"log.segment.bytes={2**30}"], False, True),
+        ({}, ["log.roll.hours=168"], True, False),
+        ({"cleanup.policy": "compact"}, [], False, False),
+    ],
+)
+def test_segments_follow_the_retention_unless_their_keys_are_set(own, overrides, is_smaller, is_younger):
+    limits = roll_limits(log_config(config_with(*overrides), {"retention.ms": "60000", **own}), TopicPartition("t", 0))
+    assert (limits.max_bytes < 2**30, limits.max_age_ms < WEEK_MS) == (is_smaller, is_younger)
 
 
 @pytest.mark.parametrize(

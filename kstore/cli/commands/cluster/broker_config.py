@@ -4,6 +4,7 @@ import argparse
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
+from kstore.cli.admin.full_disks import may_free_space, warn_if_still_full
 from kstore.cli.admin.min_isr import MIN_ISR, warn_of_min_isr
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.options import add_connection, key_values
@@ -115,6 +116,8 @@ def _change(client: ClusterClient, options: argparse.Namespace, values: Mapping[
         print_json({"broker": options.broker, "result": "altered"})
     else:
         print(f"altered {'the defaults of all brokers' if options.broker is None else f'broker {options.broker}'}")
+    if any(map(may_free_space, values)):
+        warn_if_still_full(client)
 
 
 def _check_min_isr(client: ClusterClient, min_isr: int) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
+from kstore.cli.admin.full_disks import may_free_space, warn_if_still_full
 from kstore.cli.admin.min_isr import MIN_ISR, check_min_isr
 from kstore.cli.clients.options import TopicOrClientConfig, add_connection, key_values
 from kstore.cli.clients.refusals import UNKNOWN_TOPIC, raise_if_topic_refused
@@ -278,7 +279,10 @@ def run_delete(options: argparse.Namespace) -> int:
     names = list(dict.fromkeys(options.topics))
     with connect(options) as client:
         results = {each.name: each for each in delete_topics(client, names)}
-    return print_results(options, names, outcome)
+        status = print_results(options, names, outcome)
+        if not all(each.error_code for each in results.values()):
+            warn_if_still_full(client)
+    return status
 
 
 def run_empty(options: argparse.Namespace) -> int:
@@ -296,6 +300,7 @@ def run_empty(options: argparse.Namespace) -> int:
                 print_json({"topic": name, "result": "emptied", "offsets": count})
             else:
                 print(f"emptied {name}: {count_text(count, 'offset')} deleted")
+        warn_if_still_full(client)
     return 0
 
 
@@ -362,6 +367,8 @@ def run_alter(options: argparse.Namespace) -> int:
         print_results(options, [topic], lambda _: "altered")
         if MIN_ISR in changes:
             check_min_isr(client, [topic], changes[MIN_ISR])
+        if any(map(may_free_space, changes)):
+            warn_if_still_full(client)
     return 0
 
 

@@ -36,7 +36,10 @@ class Cleaning:
         assert not task.only_trims or task.end_offset == log.log_start_offset
         self._log = log
         self._directory = log.directory
-        self._config = log.config
+        # Merged segments keep the limits of new ones, or they would hold up retention again.
+        limits = log.segments.active.roll_limits
+        age_ms = limits.max_age_ms if limits.retention_ms >= 0 else log.config.segment_ms
+        self._config = log.config._replace(segment_bytes=limits.max_bytes, segment_ms=age_ms)
         self.truncations = log.truncations
         self.task = task
         self.now_ms = now_ms
