@@ -678,6 +678,9 @@ class Call(Decision):
 def _result_of_repeated_end(transaction: Transaction, *, commit: bool) -> ProducerEpoch:
     """The response to a producer that repeats EndTxn, because it missed the first response."""
     metadata = transaction.metadata
+    if commit and metadata.state is COMPLETE_ABORT:
+        # The transaction has timed out. Kafka Streams recovers from this error, but not from the next (KAFKA-20785).
+        raise ProducerFencedError(f"the transaction of {transaction.transactional_id!r} was aborted")
     if commit != (metadata.state is COMPLETE_COMMIT):
         raise InvalidTxnStateError(f"{transaction.transactional_id!r} is in state {metadata.state.value} already")
     if metadata.producer_epoch > LAST_EPOCH_OF_PRODUCERS:

@@ -123,7 +123,7 @@ def test_producer_goes_on_after_its_transaction_timed_out(coordinator):
     coordinator.add(first)
     coordinator.advance(TIMEOUT_MS + 10_001)
     coordinator.mark_all()
-    with pytest.raises(InvalidTxnStateError):
+    with pytest.raises(ProducerFencedError):  # InvalidTxnStateError would end a thread of Kafka Streams.
         coordinator.end_and_continue(first, commit=True)
     second = coordinator.end_and_continue(first, commit=False)
     assert second.epoch == first.epoch + 1
