@@ -17,10 +17,8 @@ from kstore.cluster.metadata_log.quorum_state import read_quorum_state
 from kstore.cluster.metadata_log.snapshot import find_snapshots, read_batches
 from kstore.errors import CorruptRecordError
 from kstore.log.file_table import RECOVERIES_FILE
-from kstore.log.partition.known_loss import is_restored
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.recoveries import read_flushed_offset
-from kstore.log.storage.cached_file import changed_ns
 
 READ_BYTES = 1024 * 1024
 MAGIC_AT = 16  # position of a batch's magic byte, which is 2
@@ -135,9 +133,9 @@ def check_for_damage(directory: str, *, needs_flushed_end: bool = False) -> None
 
 
 def _refuse_lost_end(directory: str, lost: range) -> None:
-    """Rule known-loss. It does not apply if a snapshot has the records, or if the operator has restored the log."""
+    """Rule known-loss. It does not apply if a snapshot has the records."""
     proof = os.path.join(directory, RECOVERIES_FILE)
-    if any(each.offset >= lost.stop for each in find_snapshots(directory)) or is_restored(directory, changed_ns(proof)):
+    if any(each.offset >= lost.stop for each in find_snapshots(directory)):
         return
     raise CorruptRecordError(
         f"{directory} has lost offsets {lost.start} to {lost.stop - 1}, the latest changes to topics, settings, users"

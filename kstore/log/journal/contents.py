@@ -101,7 +101,6 @@ class Contents(ExitStack):
             self.is_copy = any(file.is_copy for file in found)
             # Release 0.8 wrote no inode, and did not keep rule start-before-unlink.
             self.has_stored_starts = any(file.header is not None and file.header.inode for file in found)
-            self.changed_ns = max((os.fstat(file.descriptor).st_ctime_ns for file in found), default=0)
             # Only release 0.8 wrote a header, which has no size, before the other file existed.
             if len(found) == 1 and (header := found[0].header) is not None and header.size:
                 (missing,) = set(file_paths(root)) - {found[0].path}

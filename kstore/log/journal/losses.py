@@ -7,7 +7,7 @@ from kstore.log.file_table import LOG_START_OFFSET_CHECKPOINT, TIERED_FILE
 from kstore.log.journal.contents import Contents
 from kstore.log.journal.fit import JournaledLog
 from kstore.log.partition.gaps import store_interrupted_start
-from kstore.log.partition.known_loss import is_restored, mark_removed
+from kstore.log.partition.known_loss import mark_removed
 from kstore.log.partition.leader_epoch import LeaderEpochCache
 from kstore.log.recoveries import raise_flushed_offset
 from kstore.log.storage.cached_file import stored_offset
@@ -28,11 +28,11 @@ def note_losses(root: str, contents: Contents, misfits: list[JournaledLog]) -> N
     if contents.is_copy or contents.is_outdated:
         return
     for log in misfits:
-        if log.runs and not is_restored(log.directory, contents.changed_ns):
+        if log.runs:
             raise_flushed_offset(log.directory, log.runs[-1].end_offset)
     for entry in list(os.scandir(root)) if contents.has_stored_starts else ():
         is_partition = parse_partition_dir_name(entry.name) is not None and not entry.name.endswith(DIR_SUFFIXES)
-        if is_partition and entry.is_dir() and not is_restored(entry.path, contents.changed_ns):
+        if is_partition and entry.is_dir():
             _note_removed_head(DiskDirectory(entry.path))
 
 

@@ -3,6 +3,9 @@
 The checks come before recovery, and leave the signs of the loss in place. So each start refuses the log, until its
 files are back or `kstore log repair` has dealt with it. Gaps that compaction or a power cut may explain do not count.
 Nor do those of a tiered log, whose readers wait for the repair from its archive.
+
+An older copy of one partition counts as a loss too. The times of its files cannot show that the operator has chosen it,
+because a change of owner renews them as well.
 """
 
 from contextlib import closing, suppress
@@ -11,18 +14,11 @@ from operator import attrgetter
 from typing import NoReturn
 
 from kstore.errors import CorruptIndexError, CorruptRecordError, KafkaStorageError, UnsupportedForMessageFormatError
-from kstore.log.file_table import (
-    HIGH_WATERMARK_CHECKPOINT,
-    PARTITION_METADATA,
-    RECOVERIES_FILE,
-    RECOVERY_POINT_CHECKPOINT,
-)
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.recoveries import raise_flushed_offset, read_flushed_offset
 from kstore.log.segment.gap_verdict import Gap, has_inner_gaps_in, judge_stored_gap
 from kstore.log.segment.segment import Segment
 from kstore.log.segment.segments import Segments
-from kstore.log.storage.cached_file import changed_ns
 from kstore.log.storage.directory import (
     FUTURE_DIR_SUFFIX,
     LOG_SUFFIX,
@@ -133,18 +129,9 @@ def _lost_end(options: LoadOptions, active: Segment) -> range | None:
 
 def _flushed_offset(options: LoadOptions) -> int:
     """The highest offset that a file proves. After a crash the recovery point may be a minute old."""
-    path, checkpoints = options.directory.path, options.log_dir.checkpoints
-    proofs = {checkpoints[RECOVERY_POINT_CHECKPOINT].path: options.recovery_point}
-    if not options.clean_shutdown:
-        proofs[checkpoints[HIGH_WATERMARK_CHECKPOINT].path] = options.durable_offset
-        proofs[f"{path}/{RECOVERIES_FILE}"] = read_flushed_offset(path)
-    valid = (offset for proof, offset in proofs.items() if offset and not is_restored(path, changed_ns(proof)))
-    return max(valid, default=0)
-
-
-def is_restored(path: str, since_ns: int) -> bool:
-    """True if the operator has put an older copy of the whole partition in its place, and so has chosen the loss."""
-    return changed_ns(f"{path}/{PARTITION_METADATA}") > since_ns
+    if options.clean_shutdown:
+        return options.recovery_point
+    return max(options.recovery_point, options.durable_offset, read_flushed_offset(options.directory.path))
 
 
 def _last_batch(options: LoadOptions, segment: Segment, end_offset: int) -> Header | None:

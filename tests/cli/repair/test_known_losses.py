@@ -1,5 +1,6 @@
 """A standalone broker keeps a partition offline that is known to lack records, until they are given up."""
 
+import os
 import shlex
 import shutil
 import time
@@ -10,6 +11,7 @@ import pytest
 from kstore import LogStore
 from kstore.errors import KafkaStorageError
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
+from kstore.testing.waiting import wait_for
 from tests.durable.crashed import copy_as_original
 from tests.fix_broker import batch
 from tests.slips.slips import LOSSES, damage_last_batch, remove, segments
@@ -74,6 +76,33 @@ def test_partition_is_offline_until_its_records_are_given_up(start, kstore, tmp_
     assert log.log_end_offset == RECORDS + 1 or log.latest_epoch > 0
 
 
+def change_owner(root):
+    """Gives each file the owner that it has, as Kubernetes does at each mount. Those of the partitions come last."""
+    for path in sorted(root.rglob("*"), key=lambda each: len(each.parts)):
+        os.chown(path, -1, path.stat().st_gid)
+    last_ns = max(each.stat().st_ctime_ns for each in root.rglob("*"))
+    for path in root.rglob("partition.metadata"):
+        wait_for("a later time", lambda path=path: os.chown(path, -1, -1) or path.stat().st_ctime_ns > last_ns)
+
+
+def test_change_of_owner_hides_no_loss(start, tmp_path):
+    partition, index = write(start(), tmp_path)
+    os.truncate(segments(partition)[-1], 0)
+    change_owner(tmp_path)
+    assert_offline(start(), index)
+
+
+def test_older_copy_of_a_partition_is_served_once_the_later_records_are_given_up(start, kstore, tmp_path):
+    partition, index = write(start(), tmp_path)
+    shutil.copytree(partition, tmp_path / "copy")
+    assert_served(broker := start(), index)
+    broker.stop()
+    shutil.rmtree(partition)
+    shutil.copytree(tmp_path / "copy", partition)
+    assert kstore(*assert_offline(start(), index)).status == 0
+    assert offsets_in(start(), index) == list(range(RECORDS))
+
+
 def test_segment_of_a_compacted_log_can_be_given_up(start, kstore, tmp_path):
     partition, index = write(start(), tmp_path, cleanup_policy="compact")
     LOSSES["middle segment removed"](partition)
@@ -113,8 +142,6 @@ class Kill:
     def now(self):
         killed = self._root / "killed"
         self.broker.call(lambda app: [copy_as_original(self._root / each, killed / each) for each in ("data", "disk")])
-        for path in killed.glob("*/*-checkpoint"):
-            path.touch()
 
     def without_journal_entries(self):
         """As 15 seconds after the last append, when only the high watermark shows what was flushed."""
@@ -152,6 +179,25 @@ def test_high_watermark_proves_a_lost_end_after_a_kill(kill, kstore, name):
     kill.without_journal_entries()
     SLIPS.get(name, damage_last_batch)(kill.partition)
     kill.assert_offline_until_given_up(kstore)
+
+
+@pytest.mark.parametrize("name", ["last segment removed", "first segment removed with its indexes"])
+def test_change_of_owner_hides_no_loss_after_a_kill(kill, tmp_path, name):
+    kill.now()
+    remove(f"{segments(kill.partition)[0 if 'first' in name else -1].stem}.*")(kill.partition)
+    change_owner(tmp_path / "killed")
+    assert_offline(kill.start(), kill.index)
+
+
+def test_metadata_log_of_a_backup_replaces_a_later_one(kill, tmp_path):
+    metadata = tmp_path / "data/__cluster_metadata-0"
+    kill.broker.call(lambda app: shutil.copytree(metadata, tmp_path / "backup"))
+    with kill.broker.connect() as client:
+        client.create_topic("later")
+    kill.now()
+    shutil.rmtree(restored := tmp_path / "killed/data" / metadata.name)
+    shutil.copytree(tmp_path / "backup", restored)
+    assert offsets_in(kill.start(), kill.index) == list(range(RECORDS))
 
 
 def test_store_takes_the_high_watermark_of_a_killed_broker_as_proof(kill, tmp_path):
