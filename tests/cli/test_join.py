@@ -11,7 +11,7 @@ import pytest
 
 from benchmarks.cloud_volume.volume import loop_volume
 from kstore import LogStore
-from kstore.cli.joining.new_file import changed_text, needed_changes
+from kstore.cli.joining.new_file import append_id, can_append, changed_text, needed_changes
 from kstore.cluster.access.acl import Acl, Operation, Pattern, Permission, ResourceType
 from kstore.cluster.access.records import acl_record
 from kstore.cluster.image import GROUP_VERSION, ClusterImage
@@ -292,6 +292,7 @@ def test_path_of_another_cluster_and_an_earlier_copy_are_refused(kstore, empty_z
     assert "mailer.cursor" in succeeds(join(kstore, node)).out
     assert content_of(tmp_path) == before
     succeeds(join(kstore, node, "--execute"))
+    assert node.file.read_bytes() == before[node.file] + b"broker.id=1\n"
 
     assert "already has cluster" in join(kstore, other, "--execute").err
     other.configure({"log.dirs": tmp_path / "copy"})
@@ -346,11 +347,39 @@ def test_new_file_keeps_comments_and_other_keys(tmp_path):
         b"offsets.topic.replication.factor=1\r\nmin.insync.replicas=2\r\nbroker.rack=\xe9"
     )
     given = {each.key: each.value for each in read_properties(str(file))}
-    assert changed_text(str(file), needed_changes(given, ClusterImage(features={GROUP_VERSION: 1}))).splitlines() == [
+    changes = needed_changes(given, ClusterImage(features={GROUP_VERSION: 1}), 1)
+    assert changed_text(str(file), changes).splitlines() == [
         "# ours",
         "listeners=IN://a:1",
         "min.insync.replicas=2",
         "broker.rack=\\u00e9",
+        "broker.id=1",
         "inter.broker.listener.name=IN",
         "group.coordinator.rebalance.protocols=classic,consumer,share",
     ]
+
+
+@pytest.mark.parametrize(
+    ("given", "node_id", "expected"),
+    [
+        ({}, 7, {"broker.id": "7"}),
+        ({"broker.id": "7"}, 7, {}),
+        ({"node.id": "7"}, 7, {}),
+        ({"node.id": "-1"}, 7, {"node.id": None, "broker.id": "7"}),
+        ({}, 5000, {"broker.id": "5000", "broker.id.generation.enable": "false"}),
+    ],
+)
+def test_new_file_has_the_id_that_a_replaced_disk_would_lose(given, node_id, expected):
+    assert needed_changes(given, ClusterImage(), node_id) == expected
+
+
+@pytest.mark.parametrize(
+    ("content", "is_appended"),
+    [(b"a=b", True), (b"a=b\r\n", True), (b"a=b,\\\n", False), ("a=b".encode("utf-16"), False)],
+)
+def test_id_is_appended_only_where_it_becomes_a_line_of_its_own(tmp_path, content, is_appended):
+    (file := tmp_path / "server.properties").write_bytes(content)
+    assert can_append(str(file), {"a": "b"}, {"broker.id": "1"}) == is_appended
+    if is_appended:
+        append_id(str(file), 1)
+        assert {each.key: each.value for each in read_properties(str(file))} == {"a": "b", "broker.id": "1"}

@@ -1,11 +1,13 @@
 """The changes that the configuration of a standalone broker needs for a cluster with ZooKeeper."""
 
+import os
 import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 import javaproperties
 
+from kstore._native.system import calls
 from kstore.cluster.image import GROUP_RESOURCE, GROUP_VERSION, SHARE_VERSION, ClusterImage
 from kstore.cluster.topic_names import SHARE_GROUPS_TOPIC
 from kstore.server.config.authorizer_config import CLASS_KEY, STANDARD_AUTHORIZER, ZOOKEEPER_AUTHORIZER
@@ -23,14 +25,16 @@ FACTORS = (
     "default.replication.factor",
     "min.insync.replicas",
 )
+ID_KEYS = ("broker.id", "node.id")
 INTER_BROKER, INTER_BROKER_VERSION = "inter.broker.listener.name", "inter.broker.protocol.version"
 
 
-def needed_changes(given: Mapping[str, str], image: ClusterImage) -> Changes:
+def needed_changes(given: Mapping[str, str], image: ClusterImage, node_id: int) -> Changes:
     controllers = _names_in(given.get(LISTENER_NAMES, ""))
     unwanted = (*KRAFT_KEYS, *(f"listener.name.{name.lower()}." for name in controllers))
     changes: Changes = dict.fromkeys(key for key in given if key.startswith(unwanted))
     changes |= dict.fromkeys(key for key in FACTORS if given.get(key) == "1")
+    changes |= _id_changes(given, node_id)
     changes |= _listener_changes(given, controllers)
     if not given.get(INTER_BROKER_VERSION, "3.9").startswith("3.9"):
         changes[INTER_BROKER_VERSION] = None
@@ -38,6 +42,16 @@ def needed_changes(given: Mapping[str, str], image: ClusterImage) -> Changes:
         changes[CLASS_KEY] = ZOOKEEPER_AUTHORIZER
     if not {*_used_protocols(image)} <= {each.strip() for each in given.get(GROUP_PROTOCOLS, "").split(",")}:
         changes[GROUP_PROTOCOLS] = "classic,consumer,share"
+    return changes
+
+
+def _id_changes(given: Mapping[str, str], node_id: int) -> Changes:
+    """An id that only the disk has is lost with it, and the broker would come back under another one."""
+    if any(not given.get(key, "-1").startswith("-") for key in ID_KEYS):
+        return {}
+    changes: Changes = {**dict.fromkeys(key for key in ID_KEYS if key in given), "broker.id": str(node_id)}
+    if (most := given.get("reserved.broker.max.id", "1000")).isdecimal() and node_id > int(most):
+        changes["broker.id.generation.enable"] = "false"
     return changes
 
 
@@ -65,6 +79,24 @@ def _used_protocols(image: ClusterImage) -> Iterator[str]:
     has_settings = any(kind == GROUP_RESOURCE for kind, _ in image.configs)
     if image.features.get(SHARE_VERSION) or SHARE_GROUPS_TOPIC in image.topics or has_settings:
         yield "share"
+
+
+def can_append(path: str, given: Mapping[str, str], changes: Changes) -> bool:
+    """True if the file lacks only the broker's id, and this user can add that line at its end. Raises OSError."""
+    is_writable = os.path.isfile(path) and os.access(path, os.W_OK)
+    if changes.keys() != {"broker.id"} or "broker.id" in given or not is_writable:
+        return False
+    content = Path(path).read_bytes()
+    is_utf_16 = b"\0" in content
+    return not is_utf_16 and not content.rstrip().endswith(b"\\")
+
+
+def append_id(path: str, node_id: int) -> None:
+    """Raises OSError."""
+    with open(path, "r+b") as file:
+        file.write(b"%bbroker.id=%d\n" % (b"" if file.read().endswith(b"\n") else b"\n", node_id))
+        file.flush()
+        calls.sync(file.fileno())
 
 
 def changed_text(path: str, changes: Changes) -> str:

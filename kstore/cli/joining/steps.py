@@ -14,7 +14,7 @@ from typing import TypeVar
 from kstore.cli.clients.zookeeper import in_session
 from kstore.cli.joining.access import check_access
 from kstore.cli.joining.directories import Directories
-from kstore.cli.joining.new_file import changed_text, needed_changes
+from kstore.cli.joining.new_file import append_id, can_append, changed_text, needed_changes
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, one_line, some_of
 from kstore.cluster.access.records import StoredUsers, stored_acls
@@ -48,13 +48,14 @@ def join(path: str, *, executes: bool) -> None:
     with directories.locked() if executes and directories.has_metadata else nullcontext():
         directories = _directories_of(given)  # Another join may have held the locks.
         image = directories.read_image() if directories.has_metadata else ClusterImage()
-        if directories.has_metadata and (changes := needed_changes(given, image)):
+        changes = needed_changes(given, image, directories.node_id) if directories.has_metadata else {}
+        if changes and not can_append(path, given, changes):
             print(changed_text(path, changes))
             raise CommandError(
                 f"nothing was changed, because {path} needs changes to {', '.join(changes)}. Standard output has the"
                 " complete new file, with any passwords. Save it, and repeat the command"
             )
-        Join(ServerConfig.from_file(path), directories, image).run(executes=executes)
+        Join(ServerConfig.from_file(path), directories, image, path if changes else None).run(executes=executes)
 
 
 def _directories_of(given: Mapping[str, str]) -> Directories:
@@ -65,12 +66,15 @@ def _directories_of(given: Mapping[str, str]) -> Directories:
 
 
 class Join:
-    def __init__(self, config: ServerConfig, directories: Directories, image: ClusterImage) -> None:
+    def __init__(
+        self, config: ServerConfig, directories: Directories, image: ClusterImage, file_without_id: str | None
+    ) -> None:
         if config.node_id not in (-1, directories.node_id):
             raise ConfigError(f"the directories belong to broker {directories.node_id}, not to {config.node_id}")
         config.require_listeners_for(config.controller_hosts())
         self._config = config = config.with_node_id(directories.node_id)
         self._directories = directories
+        self._file_without_id = file_without_id
         passwords = {
             resource: {key: to_stored(key, text, config) for key, text in values.items()}
             for resource, values in image.configs.items()
@@ -107,6 +111,8 @@ class Join:
             directories.leave_standalone_mode()
             await joining.complete(content, image.next_producer_id)
 
+        if self._file_without_id is not None:
+            append_id(self._file_without_id, directories.node_id)
         if stage is not Stage.COMPLETE:
             self._in_session(write, makes_chroot=True)
         directories.remove_metadata()
@@ -135,6 +141,8 @@ class Join:
         address = next(each for each in config.advertised_listeners if each.listener == config.inter_broker_listener)
         yield f"broker {directories.node_id} becomes the first broker of cluster {directories.cluster_id}"
         yield f"- ZooKeeper gets {', '.join(count_text(count, name) for name, count in counts.items())}"
+        if self._file_without_id is not None:
+            yield f"- {self._file_without_id} gets broker.id={directories.node_id}, so that a new disk keeps that id"
         yield "- Records, groups and producers stay where they are. The broker can never run standalone again"
         yield f"- The other brokers must be able to reach it at {address}"
         yield "- A new topic needs three running brokers, unless it asks for fewer replicas"

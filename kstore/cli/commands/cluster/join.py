@@ -8,7 +8,8 @@ from kstore.cli.terminal.errors import UsageError, reporting
 DESCRIPTION = """\
 Turns a stopped standalone broker into the first broker of a cluster. It moves the topics, settings, users,
 ACLs and quotas into ZooKeeper, and copies no record. FILE is the broker's configuration, with zookeeper.connect
-added. If the file needs more changes, the command prints the new one. After an interruption, run it again.
+added. The command adds broker.id to it. If the file needs more changes, the command prints the new one.
+After an interruption, run it again.
 """
 EXAMPLES = """
 kstore cluster join --server-config server.properties             shows the plan, even while the broker runs
