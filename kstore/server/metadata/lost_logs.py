@@ -1,7 +1,7 @@
 """The logs that the metadata places on this broker, and that its start has not found (rule complete-data)."""
 
 import logging
-from collections.abc import Collection, Iterable, Mapping, Sized
+from collections.abc import Collection, Iterable, Mapping
 
 from kstore.cluster.image import PartitionImage, TopicImage
 from kstore.log.dirs.incarnation import Claim, Incarnation
@@ -24,7 +24,7 @@ def lost_logs(logs: LogManager, topics: Iterable[TopicImage], *, may_join_isr: b
         for topic in topics
         for index, state in topic.partitions.items()
         if logs.node_id in state.replicas and is_missing(logs, key := TopicPartition(topic.name, index))
-        if may_join_isr or key in logs.vanished or may_be_elected(state, logs.node_id)
+        if may_join_isr or _has_vanished(logs, key, state) or may_be_elected(state, logs.node_id)
     ]
 
 
@@ -49,22 +49,37 @@ def may_be_elected(state: PartitionImage, broker_id: int) -> bool:
     return broker_id in (*state.isr, *state.eligible_leader_replicas, *state.last_known_elr)
 
 
+def _has_vanished(logs: LogManager, key: TopicPartition, state: PartitionImage) -> bool:
+    """True if a checkpoint lists the missing log, and no reassignment explains that.
+
+    A broker deletes a replica that is moved away at once, but renews its checkpoints only some seconds later. The
+    metadata lists that replica until the reassignment has ended, and again if the next one brings it back.
+    """
+    is_moving = logs.node_id in (*state.adding_replicas, *state.removing_replicas)
+    return key in logs.vanished and (may_be_elected(state, logs.node_id) or not is_moving)
+
+
 def log_lost(lost: Collection[TopicPartition]) -> None:
     if lost:
         message = "logs are missing in log.dirs, and their records are lost here, count=%d: %s"
         log.warning(message, len(lost), _first_names(lost))
 
 
-def log_lost_replicas(logs: LogManager, replicas: Mapping[TopicPartition, Sized]) -> None:
+def log_lost_replicas(logs: LogManager, states: Mapping[TopicPartition, PartitionImage]) -> None:
     """`log_lost` in a cluster, whose controller does not wait until a new replica is on the disk.
 
     So a replica that no checkpoint has seen may have been created just before a crash. It cannot have had records then.
-    If it is missing for another reason, such as a restored snapshot, the other replicas have them.
+    A restored snapshot lacks such replicas too, which loses records if the partition has no other replica.
     """
-    new = {key for key, each in replicas.items() if logs.has_crashed and key not in logs.vanished and len(each) > 1}
+    may_be_restored = any(log_dir.has_lost_batches for log_dir in logs.dirs)
+    new = {
+        key
+        for key, state in states.items()
+        if logs.has_crashed and not _has_vanished(logs, key, state) and (len(state.replicas) > 1 or not may_be_restored)
+    }
     if new:
         log.info("creating replicas that were not on the disk at the crash, count=%d: %s", len(new), _first_names(new))
-    log_lost(replicas.keys() - new)
+    log_lost(states.keys() - new)
 
 
 def _first_names(keys: Collection[TopicPartition]) -> str:

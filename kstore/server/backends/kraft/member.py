@@ -169,7 +169,7 @@ class KraftMember:
                 logged = reason
                 log.warning("registration failed, retrying: %s", reason)
             await sleep(REGISTRATION_RETRY_S)
-        log_lost_replicas(logs, {key: state.replicas for key in lost if (state := self.image.partition(key))})
+        log_lost_replicas(logs, {key: state for key in lost if (state := self.image.partition(key))})
         has_lost_flushed = self._context.config.is_durable and claim.previous_epoch == NO_EPOCH
         self.has_uncompared_logs = incarnation.is_uncompared or has_lost_flushed
         incarnation.confirm(claim, self.broker_epoch, is_uncompared=self.has_uncompared_logs)

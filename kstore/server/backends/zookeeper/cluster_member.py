@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from kstore._native.system import calls
 from kstore.client.broker_client import BrokerClient
-from kstore.cluster.image import BROKER_RESOURCE, BrokerEndpoint, BrokerImage, ClusterImage
+from kstore.cluster.image import BROKER_RESOURCE, BrokerEndpoint, BrokerImage, ClusterImage, PartitionImage
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.cluster.tiered import tiered_topics
 from kstore.cluster.zk.admin_znodes import AdminZnodes
@@ -182,7 +182,7 @@ class ClusterMember:
         self.first_metadata.has_topics = bool(names)
         assignments = await self.cluster_znodes.assignments(names)
         lost = await self._lost_logs(logs, assignments)
-        log_lost_replicas(logs, {key: assignments[key.topic].partitions.get(key.partition, ()) for key in lost})
+        log_lost_replicas(logs, lost)
         keep_lost_replicas_offline(logs, lost, assignments, self.image)
         claim = judge_data(self.incarnation, logs, lost)
         self._incarnation_id = claim.incarnation
@@ -192,7 +192,9 @@ class ClusterMember:
         logs.set_aside_strays()
         set_aside_at_startup(self._context, all_names, assignments)
 
-    async def _lost_logs(self, logs: LogManager, assignments: dict[str, TopicAssignment]) -> list[TopicPartition]:
+    async def _lost_logs(
+        self, logs: LogManager, assignments: dict[str, TopicAssignment]
+    ) -> dict[TopicPartition, PartitionImage]:
         """Reads the states only of topics with a missing log, because a cluster may have many partitions."""
         incomplete = {
             name
@@ -201,8 +203,9 @@ class ClusterMember:
             if logs.node_id in replicas and is_missing(logs, TopicPartition(name, index))
         }
         if not incomplete:
-            return []
-        return lost_logs(logs, (await self.cluster_znodes.topics(sorted(incomplete))).values())
+            return {}
+        topics = await self.cluster_znodes.topics(sorted(incomplete))
+        return {key: topics[key.topic].partitions[key.partition] for key in lost_logs(logs, topics.values())}
 
     async def join(self) -> None:
         """Watches the cluster, and becomes the controller if there is none. The broker has to be registered."""
