@@ -27,7 +27,7 @@ from kstore.log.partition.gaps import find_gap, lost_segments, removed_head, sto
 from kstore.log.partition.known_loss import refuse_missing_offsets, refuse_removed_files
 from kstore.log.partition.leader_epoch import FoundEpochs, LeaderEpochCache
 from kstore.log.partition.load_options import LoadOptions
-from kstore.log.partition.recovery import Recovery, SegmentOverflowError
+from kstore.log.partition.recovery import Recovery, SegmentOverflowError, is_unflushed
 from kstore.log.producers.producer_replay import needs_snapshot, rebuild_producer_state, take_snapshot
 from kstore.log.producers.producer_state import ProducerState
 from kstore.log.segment.damaged_end import restore_last_offset
@@ -305,6 +305,7 @@ def _load_segments(options: LoadOptions, names: list[str]) -> tuple[Segments, li
     present = set(names)
     segments = Segments()
     damaged = []
+    txn_faults: dict[Segment, CorruptIndexError] = {}
     for name in names:
         if name.endswith(INDEX_SUFFIXES) and name[: name.rindex(".")] + LOG_SUFFIX not in present:
             logger.log(level, "%s: deleting index %s, because its segment is missing", directory.path, name)
@@ -333,10 +334,17 @@ def _load_segments(options: LoadOptions, names: list[str]) -> tuple[Segments, li
             segment.txn_index.sanity_check()
         except CorruptIndexError as error:
             missing.append(TXN_INDEX_SUFFIX)
-            logger.warning("%s: %s", directory.path, error)
+            txn_faults[segment] = error
         if missing:
             logger.log(level, "%s: rebuilding missing or damaged indexes %s of %s", directory.path, missing, name)
             damaged.append(segment)
+    for segment, fault in txn_faults.items():
+        if is_unflushed(options, segments, segment):
+            # The checksum is metadata, so a power cut can keep it and remove the entries that it covers.
+            line = "%s: a crash has left the transaction index of segment %d incomplete"
+            logger.info(line, directory.path, segment.base_offset)
+        else:
+            logger.warning("%s: %s", directory.path, fault)
     for segment in segments:
         segment.check_format()
         if segment is not segments.active:

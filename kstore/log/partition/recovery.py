@@ -51,6 +51,12 @@ class SegmentOverflowError(Exception):
         self.segment = segment
 
 
+def is_unflushed(options: LoadOptions, segments: Segments, segment: Segment) -> bool:
+    """True if the segment may have changed between the last checkpointed flush and a crash."""
+    following = segments.higher(segment.base_offset)
+    return not options.clean_shutdown and (following is None or following.base_offset > options.recovery_point)
+
+
 class Recovery:
     """Changes `segments`, `state` and `epochs` until they fit the batches on disk.
 
@@ -157,7 +163,8 @@ class Recovery:
                 # Remove the segments up to the gap and continue, because the missing records are below the log start.
                 self._remove(self.segments.between(0, following[0].base_offset), keep_files=False)
                 continue
-            self.remove(following, keep_files=self._is_only_copy or end_offset < self._flushed_offset)
+            level = logging.INFO if self._is_cut_by_power(end_offset) else logging.WARNING
+            self.remove(following, keep_files=self._is_only_copy or end_offset < self._flushed_offset, level=level)
             break
         self.epochs.flush_if_space()
 
@@ -193,10 +200,21 @@ class Recovery:
             if self.log_dir.may_have_lost_pages:
                 self.doubtful_gaps += (range(end_offset, following[0].base_offset),)
             return False
-        logger.warning(
-            "%s: records at offsets %d to %d are lost", self.topic_partition, end_offset, following[0].base_offset - 1
-        )
+        missing = self.topic_partition, end_offset, following[0].base_offset - 1
+        if self._is_cut_by_power(end_offset):
+            logger.info("%s: a power cut has removed the unacknowledged records at offsets %d to %d", *missing)
+        else:
+            logger.warning("%s: records at offsets %d to %d are lost", *missing)
         return True
+
+    def _is_unacknowledged(self, offset: int) -> bool:
+        """True if the log flushes what it acknowledges, and nothing shows that a flush has passed this offset."""
+        is_durable = self._writer is Writer.CRASHED and self.config.flush_messages == 1
+        return is_durable and offset >= max(self._flushed_offset, self._options.durable_offset)
+
+    def _is_cut_by_power(self, offset: int) -> bool:
+        """True if a power cut explains why the log ends here. Only a broker in a cluster can rule one out."""
+        return self._is_unacknowledged(offset) and (self.log_dir.may_have_lost_pages or not self._options.marks_gap)
 
     def _read_segment(
         self, segment: Segment, from_offset: int, state: ProducerState, *, truncate: bool = True
@@ -262,12 +280,17 @@ class Recovery:
             if following is not None:
                 segment.records.flush()  # The log syncs only the truncation of its active segment.
             return 0
+        if not truncate and next_offset >= self.recovery_point and is_unflushed(self._options, self.segments, segment):
+            return size  # `recover` comes to this end next, and judges it.
         is_torn = truncate and verdict.state is not EndState.DAMAGED
         reason = TORN if is_torn else wrong_offsets or fault or "not a record batch"
         count, last_offset = _count_batches_after(segment, position)
         if count:
             reason = f"{reason}; {count} batches up to offset {last_offset} follow {'it' if is_torn else 'the damage'}"
         line, level = "%s: segment %d ends at position %d of %d: %s", logging.WARNING if is_torn else logging.ERROR
+        is_explained = self._is_cut_by_power if verdict.needs_more_than_kill else self._is_unacknowledged
+        if is_torn and is_explained(next_offset):
+            level = logging.INFO
         logger.log(level, line, self.topic_partition, segment.base_offset, position, segment.size, reason)
         if not truncate:
             segment.is_time_confirmed = False
@@ -305,16 +328,16 @@ class Recovery:
             return following.base_offset > batch.last_offset
         return (batch.base_offset ^ next_offset).bit_count() > 1
 
-    def remove(self, segments: list[Segment], *, keep_files: bool) -> None:
+    def remove(self, segments: list[Segment], *, keep_files: bool, level: int = logging.WARNING) -> None:
         """Removes segments whose records are lost. With `keep_files` their `.log` files are kept as `.damaged`."""
         if segments:
             self.log_dir.record_lost_batches()
-            self._remove(segments, keep_files=keep_files)
+            self._remove(segments, keep_files=keep_files, level=level)
 
-    def _remove(self, segments: list[Segment], *, keep_files: bool) -> None:
+    def _remove(self, segments: list[Segment], *, keep_files: bool, level: int = logging.WARNING) -> None:
         names = []
         for segment in segments:
-            logger.warning("%s: removing segment %d", self.topic_partition, segment.base_offset)
+            logger.log(level, "%s: removing segment %d", self.topic_partition, segment.base_offset)
             self.segments.remove(segment)
             if keep_files and start_of_zeros(segment.records) > 0:
                 keep_segment(self.directory, segment)
