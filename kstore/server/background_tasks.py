@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 LOG_TICK_MS = 500
+EARLY_LOG_TICK_S = 0.05
 SPACE_CHECK_MS = 500
 # A directory without changes is measured only in one of so many checks, because each one wakes a thread.
 IDLE_SPACE_CHECKS = 10
@@ -90,7 +91,7 @@ class Tasks:
         context = self._context
         wanted: list[Periodic] = [
             (SWEEP_MS, self.sweep_connections),
-            (LOG_TICK_MS, self.tend_logs),
+            (LOG_TICK_MS, self.keep_up_with_logs),
             (SPACE_CHECK_MS, self.check_space),
         ]
         if context.config.log_cleaner_enable:  # this key cannot change at run time
@@ -148,6 +149,13 @@ class Tasks:
     async def sweep_connections(self) -> None:
         self._listeners.sweep()
         self._context.fetch_sessions.sweep(self._context.clock.monotonic_ms())
+
+    async def keep_up_with_logs(self) -> None:
+        """Tends the logs, and repeats that at short intervals while producers outrun a size limit."""
+        await self.tend_logs()
+        while self._context.replicas.logs.early_ticks and not self._stopping:
+            await sleep(EARLY_LOG_TICK_S)
+            await self.tend_logs()
 
     async def tend_logs(self) -> None:
         """Runs the flushes, checkpoints, retention and deletions that are due, and takes the partitions of failed

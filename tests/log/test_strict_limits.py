@@ -81,6 +81,31 @@ def test_size_limit_holds_between_the_rounds_and_covers_deleted_files(broker):
     assert log.size_in_bytes >= 10 * KIB
 
 
+def test_files_of_a_busy_log_are_unlinked_while_later_deletions_wait(broker):
+    """A broker that stores log starts unlinks files only after that, and each tick of a busy log moves the start."""
+    log = broker.start(UNLIMITED._replace(retention_bytes=2 * KIB), has_other_replicas=True)
+    log.log_dir.is_in_cluster = True
+    assert log.log_dir.stores_starts
+    for _ in range(30):
+        append(log, batch(value=bytes(KIB)))
+        log.maybe_increment_high_watermark(log.log_end_offset)
+        for work in broker.manager.tick(NOW, 0):
+            work.run()
+            work.complete(NOW)
+    assert broker.bytes_on_disk < 10 * KIB
+
+
+@pytest.mark.parametrize(("pause_ms", "retention_bytes"), [(100, KIB), (2000, KIB), (100, -1)])
+def test_only_a_fast_log_with_a_size_limit_asks_for_early_ticks(broker, pause_ms, retention_bytes):
+    broker.start(UNLIMITED._replace(retention_bytes=retention_bytes))
+    for _ in range(2):
+        broker.wait(pause_ms)
+        broker.write(size=5 * KIB)
+    assert bool(broker.manager.early_ticks) == (pause_ms == 100 and retention_bytes > 0)
+    broker.wait(1000, steps=LogManager.EARLY_TICKS)
+    assert not broker.manager.early_ticks
+
+
 def test_delete_delay_that_was_set_still_applies(broker):
     broker.start(UNLIMITED._replace(retention_bytes=10 * KIB, file_delete_delay_ms=HOUR))
     for _ in range(60):

@@ -126,6 +126,8 @@ class LogManager(LogTable):
     RELEASES_PER_TICK = 256
     # Maximum number of logs that one slice of retention looks at. Each may roll a segment and rename its files.
     RETENTIONS_PER_SLICE = 16
+    # Number of ticks that should come early after a log with a size limit has filled a segment fast.
+    EARLY_TICKS = 20
 
     def __init__(
         self,
@@ -171,6 +173,7 @@ class LogManager(LogTable):
         self._to_retain: deque[PartitionLog] = deque()
         self._holds_retention = False
         self._retention_rolls = False
+        self.early_ticks = 0
         self._retention_agenda = Agenda(self.logs, self.dirs)
         self._producer_agenda = Agenda(self.logs, self.dirs)
         self._roll_agenda = Agenda(self.logs, self.dirs)
@@ -266,7 +269,10 @@ class LogManager(LogTable):
 
     def _queue_rolled_logs(self) -> None:
         """Applies retention after a roll, because a log can grow far beyond its limit before the next round."""
+        self.early_ticks = max(0, self.early_ticks - 1)
         for log_dir in self.dirs:
+            if any(log_dir.rolled_partitions.values()):
+                self.early_ticks = self.EARLY_TICKS
             if log_dir.rolled_partitions:
                 logs = filter(_may_have_old_data, filter(None, map(self.logs.get, log_dir.rolled_partitions)))
                 is_spared = self._spares_loaded_logs

@@ -8,6 +8,7 @@ One thread owns a log, so it needs no locks. Slow work is a job for another thre
 
 import logging
 from contextlib import suppress
+from functools import partial
 from itertools import pairwise
 
 from kstore._native.log.flush import Scope, begin_flush
@@ -57,7 +58,7 @@ from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import DeletedFiles, LogDir
 from kstore.log.storage.reader_files import find_readers, sync_readers
 from kstore.log.storage.tiered_note import TieredNote
-from kstore.model import NO_LEADER, TopicPartition, uuid_to_text
+from kstore.model import LONG_MAX, NO_LEADER, TopicPartition, uuid_to_text
 
 logger = logging.getLogger(__name__)
 
@@ -612,20 +613,25 @@ class PartitionLog(LogState):
         finally:
             if names:
                 files = DeletedFiles(self.directory, names, delay)
-                self.log_dir.files_to_unlink.append(
-                    files._replace(is_needed=self._awaits_start) if moves_start else files
-                )
+                if moves_start:
+                    following = self.segments.higher(segments[-1].base_offset)
+                    end_offset = LONG_MAX if following is None else following.base_offset
+                    files = files._replace(is_needed=partial(self._awaits_start, end_offset))
+                self.log_dir.files_to_unlink.append(files)
         return delay
 
-    def _awaits_start(self) -> bool:
-        """True while only the renamed files show that the oldest segments were deleted (rule start-before-unlink).
+    def _awaits_start(self, end_offset: int) -> bool:
+        """True while only their renamed files show that segments below this offset were deleted (rule
+        start-before-unlink).
 
-        A full disk cannot wait for that.
+        A full disk cannot wait for that. Later deletions do not count, because a busy log always has one.
         """
         log_dir, epochs = self.log_dir, self.leader_epoch_cache
         if not log_dir.stores_starts or log_dir.space.is_full or self.directory.is_deleted:
             return False
-        if is_waiting := epochs.may_start_below(min(self.segments.first.base_offset, self.log_start_offset)):
+        if is_waiting := epochs.may_start_below(
+            min(end_offset, self.segments.first.base_offset, self.log_start_offset)
+        ):
             self.sync_soon(rewrites_epochs=True)
         return is_waiting
 

@@ -19,6 +19,9 @@ from kstore.model import TopicPartition
 
 logger = logging.getLogger(__name__)
 
+# A log that fills a segment in this time can exceed `retention.bytes` severalfold within a few ordinary ticks.
+FAST_ROLL_MS = 1000
+
 
 def check_fits_a_segment(topic_partition: TopicPartition, config: LogConfig, size: int) -> None:
     if size > config.segment_bytes:
@@ -94,7 +97,8 @@ def roll(log: LogState, *, now_ms: int, expected_next_offset: int = 0) -> Segmen
     take_snapshot(log.producer_state, log.log_dir)
     log.log_dir.unflushed_partitions.append(log.topic_partition)
     if log.config.has_strict_limits and log.config.delete:
-        log.log_dir.rolled_partitions[log.topic_partition] = None
+        is_fast = log.config.retention_bytes >= 0 and 0 <= now_ms - active.created_ms < FAST_ROLL_MS
+        log.log_dir.rolled_partitions[log.topic_partition] = is_fast
     return segment
 
 

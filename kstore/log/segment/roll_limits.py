@@ -17,12 +17,12 @@ from kstore.log.config import LogConfig
 from kstore.model import TopicPartition
 
 PARTS = 4
-# Each roll creates files and needs a flush of its own. Only a small `retention.bytes` leads below MIN_BYTES.
-MIN_BYTES = 4 << 20
+# Each roll creates files and needs a flush of its own. Only a small `retention.bytes` leads below MIN_BYTES,
+# and not in a tiered log.
+MIN_BYTES = 8 << 20
 MIN_BYTES_WITH_LIMIT = 1 << 20
 MIN_AGE_MS = 10_000
 # Each segment of a tiered log becomes an object, and an archive has room for only a million of them.
-MIN_TIERED_BYTES = 8 << 20
 MIN_TIERED_AGE_MS = 300_000
 
 
@@ -56,7 +56,7 @@ def _wanted_bytes(config: LogConfig, sealed_sizes: Iterable[int]) -> int:
     limit = config.max_local_bytes
     if config.remote_storage_enable:
         # The size of the local part is no measure, because uploads keep it small.
-        return config.segment_bytes if limit < 0 else max(limit // PARTS, MIN_TIERED_BYTES)
+        return config.segment_bytes if limit < 0 else max(limit // PARTS, MIN_BYTES)
     most = config.segment_bytes if limit < 0 else max(limit // PARTS, MIN_BYTES_WITH_LIMIT)
     sealed_bytes = 0
     for size in sealed_sizes:

@@ -206,8 +206,8 @@ class LogDir(LogDirCore):
         self.partition_dirs_created = 0
         self.partition_dirs_synced = 0
         self.unflushed_partitions: list[TopicPartition] = []
-        # The partitions whose retention is to be checked, because they have rolled.
-        self.rolled_partitions: dict[TopicPartition, None] = {}
+        # The partitions whose retention is to be checked, because they have rolled. True if they fill up fast.
+        self.rolled_partitions: dict[TopicPartition, bool] = {}
         self.files_to_unlink: list[DeletedFiles] = []
         # The partitions that have noted a change since the last `collect_changes`, which counts `change_round` up.
         self.changed_partitions: dict[TopicPartition, None] = {}

@@ -16,13 +16,13 @@ TIERED = {"remote_storage_enable": True, "segment_bytes": 64 * MIB, "segment_ms"
 @pytest.mark.parametrize(
     ("fields", "sealed_bytes", "expected"),
     [
-        ({}, 0, 4 * MIB),
+        ({}, 0, 8 * MIB),
         ({}, 300 * MIB, 100 * MIB),
         ({}, 100 * GIB, GIB),
         ({"retention_bytes": 40 * MIB}, GIB, 10 * MIB),
         ({"retention_bytes": 100 * GIB}, 300 * MIB, 100 * MIB),
         ({"retention_bytes": 0}, GIB, MIB),
-        ({"cleanup_policy": ("compact", "delete")}, 0, 4 * MIB),
+        ({"cleanup_policy": ("compact", "delete")}, 0, 8 * MIB),
         (TIERED, 0, 64 * MIB),
         ({**TIERED, "local_retention_bytes": 100 * MIB, "retention_bytes": GIB}, 0, 25 * MIB),
         ({**TIERED, "retention_bytes": 100 * MIB}, 0, 25 * MIB),
