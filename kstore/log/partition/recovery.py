@@ -163,10 +163,16 @@ class Recovery:
                 # Remove the segments up to the gap and continue, because the missing records are below the log start.
                 self._remove(self.segments.between(0, following[0].base_offset), keep_files=False)
                 continue
-            level = logging.INFO if self._is_cut_by_power(end_offset) else logging.WARNING
-            self.remove(following, keep_files=self._is_only_copy or end_offset < self._flushed_offset, level=level)
+            if following:
+                self._remove_after(end_offset, following)
             break
         self.epochs.flush_if_space()
+
+    def _remove_after(self, end_offset: int, following: list[Segment]) -> None:
+        if not self._is_known_power_cut(end_offset):
+            self.log_dir.record_lost_batches()
+        level = logging.INFO if self._is_cut_by_power(end_offset) else logging.WARNING
+        self._remove(following, keep_files=self._is_only_copy or end_offset < self._flushed_offset, level=level)
 
     def _complete_indexes(self, segment: Segment, end_offset: int) -> None:
         """Completes the indexes of a sealed segment that ends at `end_offset`. Its batches are trusted."""
@@ -215,6 +221,10 @@ class Recovery:
     def _is_cut_by_power(self, offset: int) -> bool:
         """True if a power cut explains why the log ends here. Only a broker in a cluster can rule one out."""
         return self._is_unacknowledged(offset) and (self.log_dir.may_have_lost_pages or not self._options.marks_gap)
+
+    def _is_known_power_cut(self, offset: int) -> bool:
+        """As `_is_cut_by_power`, in a cluster whose elections already allow for such an end of this broker's logs."""
+        return self.log_dir.may_have_lost_pages and self._is_unacknowledged(offset)
 
     def _read_segment(
         self, segment: Segment, from_offset: int, state: ProducerState, *, truncate: bool = True
@@ -301,7 +311,7 @@ class Recovery:
         # No checksum covers wrong offsets, so they do not show whether the batch had been flushed.
         if not is_torn and (verdict.lost_until or wrong_offsets or self._writer is Writer.CLOSED):
             keep_damaged_end(self.directory, segment, position)
-        if verdict.needs_more_than_kill:
+        if verdict.needs_more_than_kill and not (is_torn and self._is_known_power_cut(next_offset)):
             self.log_dir.record_lost_batches()
         segment.truncate_at(position)
         return size
@@ -328,11 +338,11 @@ class Recovery:
             return following.base_offset > batch.last_offset
         return (batch.base_offset ^ next_offset).bit_count() > 1
 
-    def remove(self, segments: list[Segment], *, keep_files: bool, level: int = logging.WARNING) -> None:
+    def remove(self, segments: list[Segment], *, keep_files: bool) -> None:
         """Removes segments whose records are lost. With `keep_files` their `.log` files are kept as `.damaged`."""
         if segments:
             self.log_dir.record_lost_batches()
-            self._remove(segments, keep_files=keep_files, level=level)
+            self._remove(segments, keep_files=keep_files)
 
     def _remove(self, segments: list[Segment], *, keep_files: bool, level: int = logging.WARNING) -> None:
         names = []

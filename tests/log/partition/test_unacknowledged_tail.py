@@ -43,7 +43,7 @@ def cut_first_segment(root: Path, size: int) -> None:
 def test_unacknowledged_records_go_without_a_warning(tmp_path, recover, size):
     cut_first_segment(tmp_path, size)
     log, warnings = recover(recovery_point=1, durable_offset=2)
-    assert (log.log_end_offset, warnings) == (2, [])
+    assert (log.log_end_offset, warnings, log.log_dir.has_lost_batches) == (2, [], False)
 
 
 @pytest.mark.parametrize("size", [2 * SIZE, 2 * SIZE + 20], ids=["between batches", "within a batch"])
