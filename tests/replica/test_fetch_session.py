@@ -165,6 +165,19 @@ def test_moved_log_start_is_reported_to_leader(fetcher: Fetcher, partitions: Any
     assert request.topics[0].partitions[0].log_start_offset == 7
 
 
+def test_log_start_inside_the_first_batch_is_stored_again_after_the_restart_at_that_batch(
+    fetcher: Fetcher, partitions: Any
+) -> None:
+    partition = partitions[KEYS[0]]
+    partition.log.truncate_fully_and_start_at(1, now_ms=NOW)
+    fetcher.add(partition)
+    ask(fetcher)
+    answer(fetcher, part(0, records=bytes(batch(count=2, leader_epoch=4)), high_watermark=2, log_start_offset=1))
+    sync_blocked(fetcher)
+    assert (partition.log.stored_start_offset, partition.log.log_start_offset) == (0, 1)
+    assert fetcher.take_unstored() == [partition]
+
+
 def test_failed_partition_is_no_longer_fetched_but_others_are(fetcher: Fetcher, partitions: Any) -> None:
     ask(fetcher)
     partitions[KEYS[0]].log.log_end_offset = 5  # the log end no longer matches the fetch offset
