@@ -39,7 +39,7 @@ from kstore._native.libkstore cimport (
     ks_sequence_add,
 )
 from kstore._native.log.append_rules cimport AppendRulesCore, CheckedBatch, bind_single_batch
-from kstore._native.log.producers cimport BatchMetadata, CompletedTxn, OpenTxn, ProducerStateCore
+from kstore._native.log.producers cimport BatchMetadata, CompletedTxn, OpenTxn, ProducerEntry, ProducerStateCore
 from kstore._native.log.recent_records cimport LogTail, RecentRecords
 from kstore._native.log.segment cimport SegmentCore
 from kstore._native.storage.file_records cimport FileRecords
@@ -54,6 +54,7 @@ from kstore.errors import (
     NotLeaderOrFollowerError,
     OffsetOutOfRangeError,
     RecordListTooLargeError,
+    UnknownProducerIdError,
     UnsupportedForMessageFormatError,
 )
 
@@ -449,6 +450,8 @@ cdef class LogCore:
                 self.producer_state, producer_id, epoch, first_sequence, last_sequence(batch.data)
             )
             if duplicate is not None:
+                if attributes & KS_TRANSACTIONAL:
+                    check_in_open_transaction(self.topic_partition, self.producer_state.find(producer_id), duplicate)
                 return duplicate
             if (
                 previous_leader_may_hold_batches
@@ -776,3 +779,18 @@ cdef class LogCore:
             data.is_old_segment = segment is not bound.segment
             return data
         return new_data(fetch_offset, bound.segment, bound.position, 0, b"")
+
+
+cdef int check_in_open_transaction(object topic_partition, ProducerEntry entry, BatchMetadata stored) except -1:
+    """Raises if a batch repeats the sequences of a transaction that has ended, so that it is no retry.
+
+    librdkafka uses the sequences of an aborted batch again if it has got no response for it. Kafka confirms the new
+    batch as a duplicate, and its transaction commits without it. After this error the client aborts, and gets a new
+    epoch. OUT_OF_ORDER_SEQUENCE_NUMBER would be fatal for it.
+    """
+    if not 0 <= entry.current_txn_first_offset <= stored.last_offset:
+        raise UnknownProducerIdError(
+            f"{topic_partition}: producer {entry.producer_id} sent sequence {stored.first_sequence} again, but the"
+            " transaction of that sequence has ended"
+        )
+    return 0

@@ -4,8 +4,10 @@ import os
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 import pytest
+from confluent_kafka import KafkaException, Producer
 
 from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.builder import BatchBuilder
@@ -18,6 +20,7 @@ from kstore.errors import (
     InvalidTopicError,
     NotLeaderOrFollowerError,
     TopicAuthorizationError,
+    UnknownProducerIdError,
 )
 from kstore.log.partition.append import COORDINATOR
 from kstore.log.partition.durability import Change
@@ -160,6 +163,51 @@ def test_only_committed_records_are_read(client):
         assert committed_values(client) == [b"a"] * (value != b"a")
         assert producer.end(commit=commit) == NONE
     assert committed_values(client) == [b"a", b"c"]
+
+
+@pytest.mark.parametrize("has_stored_a_batch", [False, True])
+def test_batch_with_the_sequence_of_an_aborted_one_is_no_duplicate(client, has_stored_a_batch):
+    producer = TransactionalProducer(client)
+    producer.add(0)
+    assert producer.produce(0, b"aborted") == NONE
+    producer.sequence = 0
+    assert producer.produce(0, b"aborted") == NONE, "a retry within its transaction"
+    assert producer.end(commit=False) == NONE
+    producer.add(0)
+    if has_stored_a_batch:
+        assert producer.produce(0, b"next") == NONE
+    producer.sequence = 0
+    assert producer.produce(0, b"new") == UnknownProducerIdError.code
+
+
+def test_librdkafka_commits_no_transaction_without_its_records_after_an_unanswered_batch(kstore_broker):
+    """The abort drops the batch while it waits for its retry, and the next batch gets the same sequence."""
+    kstore_broker.create_topic("orders")
+    settings = {"transactional.id": "t", "retry.backoff.ms": 200, "retry.backoff.max.ms": 200, "log_level": 0}
+    producer = Producer({"bootstrap.servers": kstore_broker.bootstrap_servers, **settings})
+    producer.init_transactions(60)
+    lost = kstore_broker.faults.error("REQUEST_TIMED_OUT", after_work=True, api="Produce", times=None)
+    producer.begin_transaction()
+    producer.produce("orders", b"aborted")
+    wait_until(lambda: producer.poll(0) >= 0 and lost.count > 1, timeout=60, what="a retry", interval=0.01)
+
+    def has_aborted():
+        with suppress(KafkaException):  # The batch was in flight, so it is still there.
+            producer.abort_transaction(1)
+            return True
+
+    wait_until(has_aborted, timeout=60, what="the abort", interval=0)
+    lost.remove()
+    producer.begin_transaction()
+    producer.produce("orders", b"kept")
+    with pytest.raises(KafkaException) as refusal:
+        producer.commit_transaction(60)
+    assert refusal.value.args[0].txn_requires_abort()
+    producer.abort_transaction(60)
+    producer.begin_transaction()
+    producer.produce("orders", b"kept")
+    producer.commit_transaction(60)
+    assert [each.value for each in kstore_broker.read("orders")][-1] == b"kept"
 
 
 @pytest.mark.parametrize(("version", "code"), [(10, INVALID_STATE), (11, ABORTABLE)])
