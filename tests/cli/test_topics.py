@@ -1,10 +1,15 @@
 """`kstore topics` gives the same results with kstore and with Kafka."""
 
+from functools import partial
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from confluent_kafka.admin import AdminClient, ConfigResource
 
+from kstore.cli.inspection import offsets
+from kstore.errors import OffsetNotAvailableError
+from kstore.model import LATEST_TIMESTAMP
 from tests.cli.run import Kstore
 from tests.judge.java import wait_until
 
@@ -164,3 +169,22 @@ def test_standalone_broker_needs_no_election(kstore: Kstore, bootstrap: str, top
         assert (ran.status, ran.out) == (0, f"not needed {topic}-0\nnot needed {topic}-1\n")
     ran = kstore("topics", "elect", "preferred", "-b", bootstrap)
     assert (ran.status, ran.out) == (0, "nothing to do: every partition is led by its preferred replica\n")
+
+
+def test_empty_deletes_the_committed_records_if_the_leader_does_not_know_its_end(kstore, kstore_broker):
+    """Followers on full disks can confirm the end only when these records are gone."""
+    kstore_broker.fill("t", ["a", "b"])
+    empty = ("topics", "empty", "t", "-b", kstore_broker.bootstrap_servers)
+    with patch("kstore.cli.inspection.offsets._ask", partial(without_ends, offsets._ask)):
+        assert "no leader has sent" in kstore(*empty, "--until", 1).err
+        assert len(kstore_broker.read("t")) == 2
+        ran = kstore(*empty)
+    assert (ran.status, kstore_broker.read("t")) == (1, [])
+    assert "repeat the command" in ran.err
+
+
+def without_ends(ask, survey, keys, timestamp, *options):
+    results = ask(survey, keys, timestamp, *options)
+    for each in results.values() if timestamp == LATEST_TIMESTAMP else ():
+        each.error_code = OffsetNotAvailableError.code
+    return results

@@ -17,7 +17,7 @@ from kstore.cli.clients.refusals import (
     refusal,
 )
 from kstore.cli.clients.survey import Survey
-from kstore.cli.inspection.offsets import read_bounds
+from kstore.cli.inspection.offsets import read_bounds, starts_without_end
 from kstore.cli.inspection.records import find_place
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.habits import with_topic_key_hint
@@ -46,6 +46,8 @@ ADD_PARTITIONS_VERSIONS = range(4)
 DELETE_GROUPS_VERSIONS = range(3)
 COMMIT_VERSIONS = range(2, 8)
 ALL_REPLICAS = -1
+# In DeleteRecords it stands for the end of the committed records.
+HIGH_WATERMARK = -1
 HAS_MEMBERS = error_codes("UNKNOWN_MEMBER_ID", "ILLEGAL_GENERATION", "REBALANCE_IN_PROGRESS", "STALE_MEMBER_EPOCH")
 
 
@@ -147,16 +149,26 @@ def delete_topics(pool: Pool, topics: Sequence[str]) -> Sequence[DeleteTopicsRes
     ).responses
 
 
-def offsets_before(survey: Survey, keys: Collection[Key], until: RequestedOffset) -> dict[Key, range]:
-    """The offsets of each partition before a position. Fails if a partition has no leader, or ends before an offset."""
+def offsets_before(
+    survey: Survey, keys: Collection[Key], until: RequestedOffset, *, needs_ends: bool = True
+) -> dict[Key, range]:
+    """The offsets of each partition before a position. Fails if a partition has no leader, or ends before an offset.
+
+    Without `needs_ends`, the range stops at HIGH_WATERMARK if a leader does not know its end. Its followers may lack
+    the space to confirm that end until records are deleted.
+    """
     bounds = read_bounds(survey, keys)
-    require(keys, bounds)
+    unknown = {} if needs_ends else starts_without_end(survey, [key for key in keys if key not in bounds])
+    require([key for key in keys if key not in unknown], bounds)
     require_first_offsets(bounds)
     for (topic, number), each in bounds.items():
         if until.kind == "offset" and until.number > each.end_offset:
             raise CommandError(f"nothing was deleted, because {topic}-{number} ends at offset {each.end_offset}")
     ends = find_place(survey, bounds, until)
-    return {key: range(bounds[key].first_offset, ends[key]) for key in keys}
+    return {
+        key: range(unknown[key], HIGH_WATERMARK) if key in unknown else range(bounds[key].first_offset, ends[key])
+        for key in keys
+    }
 
 
 def delete_records(survey: Survey, offsets: Mapping[Key, range]) -> int:
@@ -184,6 +196,12 @@ def delete_records(survey: Survey, offsets: Mapping[Key, range]) -> int:
         for each in topic.partitions
     }
     failed = [key for key in keys if codes.get(key) != 0]
+    if not failed and (unfinished := [key for key in keys if offsets[key].stop == HIGH_WATERMARK]):
+        topic, number = unfinished[0]
+        raise CommandError(
+            f"{topic}-{number} may still have its newest records, because its leader does not know its end yet. All"
+            " older records were deleted; repeat the command in a moment"
+        )
     if not failed:
         return sum(map(len, offsets.values()))
     (topic, number), code = failed[0], codes.get(failed[0])

@@ -59,6 +59,13 @@ def read_bounds(
     return {key: _bounds(first[key], end) for key, end in ends.items() if key in answered and not end.error_code}
 
 
+def starts_without_end(survey: Survey, keys: Collection[Key]) -> dict[Key, int]:
+    """The first offsets of those partitions whose leader works, but does not know their end."""
+    ends = _ask(survey, keys, LATEST_TIMESTAMP)
+    waiting = [key for key, each in ends.items() if each.error_code == OffsetNotAvailableError.code]
+    return offsets_at(survey, waiting, EARLIEST_TIMESTAMP)
+
+
 def _bounds(first: Result, end: Result) -> Bounds:
     epoch = end.leader_epoch if end.leader_epoch >= 0 else None
     if first.error_code:

@@ -17,7 +17,7 @@ from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.habits import with_topic_key_hint
 from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, warn
-from kstore.cli.terminal.places import parse_offset, parse_topic, unknown_start_text
+from kstore.cli.terminal.places import END, parse_offset, parse_topic, unknown_start_text
 from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC
 from kstore.errors import TopicAlreadyExistsError
 from kstore.units import size_text, without_units
@@ -293,7 +293,7 @@ def run_empty(options: argparse.Namespace) -> int:
     with connect(options) as client:
         survey = Survey(client, [topic for topic, _ in wanted])
         chosen = [survey.chosen(*each) for each in wanted]
-        ranges = [offsets_before(survey, keys, options.until) for keys in chosen]
+        ranges = [offsets_before(survey, keys, options.until, needs_ends=options.until.kind != END) for keys in chosen]
         for name, offsets in zip(options.topics, ranges, strict=True):
             count = delete_records(survey, offsets)
             if options.json:
