@@ -24,7 +24,9 @@ from aiokafka.errors import KafkaError as AioKafkaError
 from aiokafka.structs import TopicPartition as AioTopicPartition
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
+from kstore.model import READ_COMMITTED, READ_UNCOMMITTED
 from tests.chaos.history import ACKED, UNKNOWN, Commit, EndOffset, History, Poll, Read, Send
+from tests.chaos.latest_offsets import LatestOffsets
 from tests.judge.java import java_command
 from tests.judge.librdkafka_settings import NO_REBOOTSTRAP
 
@@ -458,14 +460,15 @@ class EndWatcher(Worker):
     """Requests the latest offset of each partition again and again, one request at a time."""
 
     def work(self) -> None:
-        consumer = Consumer({"bootstrap.servers": self.where.bootstrap, "group.id": self.name, **READER})
-        while not self.stopping.wait(0.05):
-            for partition in range(self.where.partitions):
-                with contextlib.suppress(KafkaException):
-                    asked = TopicPartition(self.where.topic, partition)
-                    _, end = consumer.get_watermark_offsets(asked, timeout=2, cached=False)
-                    self.history.ends.append(EndOffset(partition, end))
-        consumer.close()
+        asyncio.run(self._work())
+
+    async def _work(self) -> None:
+        with contextlib.closing(LatestOffsets(self.where.bootstrap, self.where.topic)) as latest:
+            while not self.stopping.is_set():
+                for partition in range(self.where.partitions):
+                    if (end := await latest.ask(partition, READ_COMMITTED)) is not None:
+                        self.history.ends.append(EndOffset(partition, end))
+                await asyncio.sleep(0.05)
 
 
 class Committer(Worker):
@@ -529,18 +532,15 @@ def read_everything(history: History, name: str, where: Where, timeout: float = 
 
 def ends_of(where: Where, timeout: float) -> dict[int, int]:
     """Returns the high watermark of each partition, which includes the records of open transactions."""
-    config = {"bootstrap.servers": where.bootstrap, "group.id": "ends", **READER, "isolation.level": "read_uncommitted"}
-    consumer = Consumer(config)
-    deadline = time.monotonic() + timeout
-    ends: dict[int, int] = {}
-    while len(ends) < where.partitions:
-        for partition in range(where.partitions):
-            try:
-                _, ends[partition] = consumer.get_watermark_offsets(
-                    TopicPartition(where.topic, partition), timeout=5, cached=False
-                )
-            except KafkaException:
-                if time.monotonic() > deadline:
-                    raise
-    consumer.close()
-    return ends
+
+    async def ask_all() -> dict[int, int]:
+        deadline, ends = time.monotonic() + timeout, {}
+        with contextlib.closing(LatestOffsets(where.bootstrap, where.topic)) as latest:
+            for partition in range(where.partitions):
+                while (end := await latest.ask(partition, READ_UNCOMMITTED)) is None:
+                    assert time.monotonic() < deadline, f"no leader names the end of {where.topic}-{partition}"
+                    await asyncio.sleep(0.05)
+                ends[partition] = end
+        return ends
+
+    return asyncio.run(ask_all())

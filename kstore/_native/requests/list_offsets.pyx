@@ -74,7 +74,7 @@ cdef class ListOffsetsCore(Handler):
         name = topic.name
         if request is None:
             raise TypeError("a Request wanted, not None")
-        if asked.replica_id == CONSUMER and self.context.backend.may_lead and self.may_describe.allows(request, name):
+        if asked.replica_id == CONSUMER and self.context.backend.has_lease and self.may_describe.allows(request, name):
             of_topic = self.context.replicas.topics.get(name)
         has_epochs = request.api_version >= LEADER_EPOCH_FROM
         return find_ends(of_topic, topic.partitions, asked.isolation_level, has_epochs, self.end_type)

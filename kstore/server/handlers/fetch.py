@@ -13,7 +13,7 @@ from kstore._native.codec.produce_fetch import FetchPayload, FetchResult
 from kstore._native.log.log import FetchData
 from kstore._native.network.connection import PENDING, Request
 from kstore._native.requests.fetch import Fetch, FetchHandlerCore
-from kstore._native.requests.fetch_session import FULL_CHECK_MS, FetchPartition
+from kstore._native.requests.fetch_session import FetchPartition
 from kstore._native.requests.grants import Grants
 from kstore._native.storage.file_records import FileSlice
 from kstore.cluster.access.acl import CLUSTER_NAME
@@ -36,14 +36,13 @@ from kstore.replica.read_replica import SELECTORS, Selector
 from kstore.server.access.actions import CLUSTER_ACTION, READ_TOPIC
 from kstore.server.context import Context
 from kstore.server.network.inter_broker_listener import may_be_from_broker
+from kstore.server.replication.followed import is_followed
 from kstore.server.responses.failure import fail_request
 from kstore.server.responses.fetch_result import error_result, refuse_fetch
 from kstore.server.responses.leader_hints import FETCH_FROM as HINTS_FROM
 from kstore.server.responses.leader_hints import NodeEndpoint, hint_leaders
 from kstore.server.responses.respond import run_for
 
-# How late a follower's fetch may be.
-FETCH_SLACK_MS = 1_000
 # A check of a segment answers the questions of other brokers for this long, besides their pause.
 FRESH_CHECK_MS = 5_000
 # The search in so many cold partitions of a fetch also loads their first bytes. The others may find no room.
@@ -99,11 +98,7 @@ class FetchHandler(FetchHandlerCore):
             # No leader has sent the consumer here (KIP-392), so it takes this broker for the leader. The log may be
             # far behind, for example after its disk was replaced.
             raise NotLeaderOrFollowerError(f"{error}, and this broker is a follower") from error
-        # Allow time for two fetches. An idle follower fetches once per wait time. Its fetch is recorded for an
-        # idle partition only when the session checks all its partitions, which it does every FULL_CHECK_MS.
-        fetch_ms = context.config.replica_fetch_wait_max_ms + FULL_CHECK_MS
-        earliest_ms = context.clock.monotonic_ms() - 2 * fetch_ms - FETCH_SLACK_MS
-        if partition.leader is not None and not partition.leader.is_followed(earliest_ms):
+        if not is_followed(context, partition):
             raise NotLeaderOrFollowerError(f"{error}, and no in-sync replica has fetched lately") from error
 
     def add_leader_hints(

@@ -38,10 +38,11 @@ from kstore.model import (
 )
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from kstore.protocol.schema import Message, as_structs
-from kstore.replica.partition import CONSUMER, DEBUGGING_CONSUMER
+from kstore.replica.partition import CONSUMER, DEBUGGING_CONSUMER, Partition
 from kstore.server.access.actions import DESCRIBE_TOPIC
 from kstore.server.context import Context
 from kstore.server.network.inter_broker_listener import follower_or_consumer, may_be_from_broker
+from kstore.server.replication.followed import is_followed
 from kstore.server.responses.respond import ResponseSteps, respond_in_slices
 
 # The version from which a negative timestamp has its meaning.
@@ -232,6 +233,11 @@ class Search:
         code = LEADER_NOT_AVAILABLE if is_too_new else error.code
         lookup.topic.partitions[lookup.position] = Refused(lookup.asked.partition_index, code)
 
+    def may_be_replaced(self, partition: Partition) -> bool:
+        """True unless the session or, for example while ZooKeeper is down, a follower confirms the leadership."""
+        backend = self.context.backend
+        return not backend.has_lease and not (backend.may_lead and is_followed(self.context, partition))
+
     def look_up(self, topic: str, part: Asked, *, wait: bool) -> TimestampAndOffset | ArchiveSearch | None:
         """Finds the offset in one partition; None if there is no such record. Raises NotCachedError."""
         timestamp: int = part.timestamp
@@ -243,7 +249,7 @@ class Search:
             partition.require_leader(part.current_leader_epoch)
             return None if archive is None else self.context.archives.find_bound(archive, timestamp)
         replica_id = follower_or_consumer(partition, self.replica_id, is_from_broker=self.is_from_broker)
-        if timestamp == LATEST_TIMESTAMP and replica_id == CONSUMER and not self.context.backend.may_lead:
+        if timestamp == LATEST_TIMESTAMP and replica_id == CONSUMER and self.may_be_replaced(partition):
             # Another leader may have reported a later end (rule session-expiry).
             raise NotLeaderOrFollowerError(f"{partition.topic_partition} may have another leader")
 

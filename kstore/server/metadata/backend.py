@@ -200,6 +200,11 @@ class MetadataBackend(ABC):
         return True
 
     @property
+    def has_lease(self) -> bool:
+        """True if this broker `may_lead`, and was a member so recently that its session cannot have ended since."""
+        return self.may_lead
+
+    @property
     @abstractmethod
     def live_brokers(self) -> Mapping[int, BrokerImage]: ...
 

@@ -93,6 +93,8 @@ class KraftBackend(ClusterBackend):
         member = self.member = KraftMember(context, controllers, on_failure)
         super().__init__(context, member, ReplicaFetchers(context, member))
         self._alter_partitions = AlterPartitionManager(context, member)
+        # Half of a session, because the last heartbeat may be older than the metadata.
+        self._lease_s: float = context.config.value("broker.session.timeout.ms") / 2000
         self._directories = Directories(context, member, FullDisks(context, member, self._fetchers))
         self._rebooted_logs = RebootedLogs(
             context, member, lead=self._lead_compared, on_compared=self._on_logs_compared
@@ -290,6 +292,10 @@ class KraftBackend(ClusterBackend):
     @property
     def may_lead(self) -> bool:
         return not self._context.hung_disks.is_leaving
+
+    @property
+    def has_lease(self) -> bool:
+        return self.may_lead and self.member.observer.was_complete_within(self._lease_s)
 
     @property
     def apis(self) -> Apis:

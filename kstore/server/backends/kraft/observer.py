@@ -8,6 +8,7 @@ the leader's own addresses have failed.
 """
 
 import logging
+import math
 from asyncio.events import get_running_loop
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Mapping
@@ -63,13 +64,17 @@ class Observer:
         self._has_tried_leader = False
         # The error of the last response as a whole, such as INCONSISTENT_CLUSTER_ID.
         self.error_code = 0
-        self._current_until_s = 0.0
+        # The time of the last fetch that has brought all of the metadata.
+        self._complete_s = -math.inf
         self.contact = Contact(None, "fetching metadata from")
 
     @property
     def is_current(self) -> bool:
         """True if all that was committed `CURRENT_S` ago has taken effect."""
-        return get_running_loop().time() < self._current_until_s
+        return self.was_complete_within(CURRENT_S)
+
+    def was_complete_within(self, seconds: float) -> bool:
+        return get_running_loop().time() < self._complete_s + seconds
 
     async def run(self) -> None:
         """Never returns. Raises the errors of MetadataFollower."""
@@ -120,7 +125,7 @@ class Observer:
             await self._take(address, result)
             replay = self.follower.replay
             if 0 < result.high_watermark <= replay.offset + 1 and not replay.in_transaction:
-                self._current_until_s = asked_s + CURRENT_S
+                self._complete_s = asked_s
 
     async def committed_offset(self) -> int:
         """The high watermark that the leader has now. Raises BrokerUnreachableError."""

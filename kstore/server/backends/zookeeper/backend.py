@@ -169,6 +169,11 @@ class ZooKeeperBackend(ClusterBackend):
         return self.member.is_confirmed and not self._context.hung_disks.is_leaving
 
     @property
+    def has_lease(self) -> bool:
+        session_s = self._context.config.zookeeper_session_timeout_ms / 1000
+        return self.may_lead and self.member.config_listener.was_updated_within(session_s)
+
+    @property
     def is_controller(self) -> bool:
         return self.member.controller.is_active
 

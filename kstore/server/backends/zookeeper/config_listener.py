@@ -94,7 +94,11 @@ class ConfigListener(ChangeListener[Resource]):
     @property
     def is_current(self) -> bool:
         """True if all changes that were notified `CURRENT_S` ago have taken effect."""
-        return not self._missing and asyncio.get_running_loop().time() < self._updated_s + CURRENT_S
+        return not self._missing and self.was_updated_within(CURRENT_S)
+
+    def was_updated_within(self, seconds: float) -> bool:
+        """True if ZooKeeper has answered requests that were sent in this time, and in the last `CURRENT_S`."""
+        return asyncio.get_running_loop().time() < self._updated_s + min(seconds, CURRENT_S)
 
     @property
     def _is_stopped(self) -> bool:
