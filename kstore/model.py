@@ -16,6 +16,10 @@ LONG_MAX = 2**63 - 1
 # A producer's sequence numbers continue at 0 after this one.
 MAX_SEQUENCE = 2**31 - 1
 METADATA_TOPIC = "__cluster_metadata"
+GROUPS_TOPIC = "__consumer_offsets"
+TRANSACTIONS_TOPIC = "__transaction_state"
+SHARE_GROUPS_TOPIC = "__share_group_state"
+INTERNAL_TOPICS = frozenset({GROUPS_TOPIC, TRANSACTIONS_TOPIC, SHARE_GROUPS_TOPIC})
 
 NO_PRODUCER_ID = -1
 NO_PRODUCER_EPOCH = -1

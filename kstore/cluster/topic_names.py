@@ -4,15 +4,20 @@ from collections.abc import Collection
 
 from kstore.errors import InvalidTopicError
 from kstore.errors.kafka_words import worded
+from kstore.model import GROUPS_TOPIC, INTERNAL_TOPICS, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC
+
+__all__ = [
+    "GROUPS_TOPIC",
+    "INTERNAL_TOPICS",
+    "MAX_LENGTH",
+    "SHARE_GROUPS_TOPIC",
+    "TRANSACTIONS_TOPIC",
+    "validate_topic_name",
+]
 
 MAX_LENGTH = 249
 INVALID = "Topic name is invalid: "
 LEGAL = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-")
-
-GROUPS_TOPIC = "__consumer_offsets"
-TRANSACTIONS_TOPIC = "__transaction_state"
-SHARE_GROUPS_TOPIC = "__share_group_state"
-INTERNAL_TOPICS = frozenset({GROUPS_TOPIC, TRANSACTIONS_TOPIC, SHARE_GROUPS_TOPIC})
 
 
 def validate_topic_name(name: str) -> None:

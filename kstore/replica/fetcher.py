@@ -7,14 +7,14 @@ follower-out-of-range; AbstractFetcherThread.scala, ReplicaFetcherThread.scala).
 No append or truncation waits for the disk. The state notes a `Need` instead, and its partition is left out of the
 requests until the caller has done the work (`take_disk_work`, `on_disk_work_ended`), while the others continue.
 
-A partition on a full disk is not fetched, because it would join the ISR again (rule full-disk). It only asks for the
-leader's log bounds. When the log start has moved, it fetches to take it over and to report it, so that DeleteRecords
-succeeds and frees space here too.
+A partition on a full disk is fetched only if the other replicas need it, and the reserve has room for its backlog (rule
+full-disk). Otherwise it stays behind, and only asks for the leader's log bounds. When the log start has moved, it
+fetches to take it over and to report it, so that DeleteRecords succeeds and frees space here too.
 """
 
 import logging
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from itertools import islice
 from typing import NamedTuple
 
@@ -40,6 +40,7 @@ from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from kstore.protocol.messages.fetch import FetchResponse
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.replica.backlog import estimate_backlog
 from kstore.replica.effects import NO_EFFECTS, Effect
 from kstore.replica.one_source import CopyDroppedError, end_copy, is_copying, note_compaction, prepare_copy
 from kstore.replica.partition import Partition
@@ -166,6 +167,23 @@ class Fetcher(FetcherCore):
         return max((state.lag for state in self.fetch_states.values()), default=0)
 
     # --- full disks and throttles ---
+
+    def stays_behind(self, partition: Partition, state: PartitionFetchState) -> bool:
+        has_backlog = state.backlog is not None and state.backlog.offset == state.offset
+        return partition.log.log_dir.space.is_full and (has_backlog or not partition.is_needed_when_full)
+
+    def loan_for_copy(
+        self, partition: Partition, state: PartitionFetchState, data: FetchedPartition
+    ) -> AbstractContextManager[object] | None:
+        if not partition.is_needed_when_full:
+            return None
+        backlog = estimate_backlog(partition.log, data)
+        if backlog.fits(partition.log):
+            return partition.log.log_dir.space.loan_for_append(len(data.records))
+        state.backlog = backlog
+        line = "%s: the reserve of the full disk is too small to catch up, leader=%d missing_bytes=%d"
+        self._rarely.log("backlog", logging.WARNING, line, partition.topic_partition, self.leader_id, backlog.size)
+        return None
 
     def on_full_disk(self, state: PartitionFetchState, monotonic_ms: int) -> None:
         if monotonic_ms - state.bounds_asked_ms >= FULL_DISK_BOUNDS_MS:
@@ -511,7 +529,9 @@ class Fetcher(FetcherCore):
                 state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
                 continue
             try:
-                if partition.log.log_dir.space.is_full and not state.reports_start:
+                if self.stays_behind(partition, state) and not state.reports_start:
+                    if state.backlog is not None and state.backlog.fits(partition.log):
+                        state.backlog = None
                     state.reports_start = start > partition.log.log_start_offset or 0 <= state.leader_start < start
                     state.leader_start = start
                     if state.reports_start:

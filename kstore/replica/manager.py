@@ -16,6 +16,7 @@ from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.replica.effects import NO_EFFECTS, Effect, TieredTopicDeleted
+from kstore.replica.full_replicas import FullReplicas
 from kstore.replica.leader import LAG_TIME_MAX_MS
 from kstore.replica.move import NO_MOVE, Move
 from kstore.replica.partition import Partition
@@ -52,6 +53,7 @@ class ReplicaManager:
         self.lag_time_max_ms = LAG_TIME_MAX_MS
         self.quotas = ReplicationQuotas(broker_id)
         self.refused_batches = RefusedBatches()
+        self.full_replicas = FullReplicas(self.partitions)
         # Changes of the ISR since the start, by the controller's responses.
         self.isr_expands = 0
         self.isr_shrinks = 0

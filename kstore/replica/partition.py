@@ -5,8 +5,8 @@
 
 import logging
 import sys
-from collections.abc import Container
-from contextlib import AbstractContextManager, suppress
+from collections.abc import Collection, Container
+from contextlib import suppress
 
 from kstore._native.log.flush import Scope
 from kstore._native.replica.leader import HighWatermarkAdvanced, effective_min_isr
@@ -53,9 +53,6 @@ logger = logging.getLogger(__name__)
 CONSUMER = -1
 DEBUGGING_CONSUMER = -2
 
-# Besides its batch, an append may write a leader epoch and an entry of the transaction index.
-COORDINATOR_LOAN_BYTES = 16 * 1024
-
 
 class Partition(PartitionCore):
     """One partition on this broker.
@@ -67,6 +64,7 @@ class Partition(PartitionCore):
     __slots__ = (
         "adding",
         "is_adding",
+        "is_needed_when_full",
         "leader_since_epoch",
         "may_be_elected",
         "replica_count",
@@ -91,6 +89,8 @@ class Partition(PartitionCore):
         self.awaits_epoch = False
         # The number of truncations that the broker's stamp does not cover yet (rule newest-copy).
         self.unstamped_truncations = 0
+        # True while this follower has to copy records although its disk is full (rule full-disk).
+        self.is_needed_when_full = False
 
     # --- roles ---
 
@@ -238,10 +238,30 @@ class Partition(PartitionCore):
 
     # --- leader ---
 
-    def coordinator_loan(self, size: int) -> AbstractContextManager[object]:
-        """Lets groups and the markers of transactions use the reserve of a full disk, because consumers need them."""
-        space, needed = self.log.log_dir.space, size + COORDINATOR_LOAN_BYTES
-        return space.loan(needed if space.can_spare(needed) else 0)
+    def require_space(self, leader: Leader) -> None:
+        """Raises KafkaStorageError if a full disk, here or on a follower, allows no records of producers."""
+        space = self.log.log_dir.space
+        # Followers would spend their reserves on the records. And during a loan they would take the lent space.
+        if space.is_full and (space.loans or (leader.followers and not leader.is_standalone)):
+            raise KafkaStorageError(f"{self.topic_partition}: no space left on the disk")
+        # Without a full member of the ISR, the ordinary rules for a small ISR apply.
+        if self.lacks_followers_with_space and not leader.isr.isdisjoint(self.full_replicas or ()):
+            brokers = sorted(self.full_replicas or ())
+            raise KafkaStorageError(f"{self.topic_partition}: no space left on the disks of brokers {brokers}")
+
+    @property
+    def lacks_followers_with_space(self) -> bool:
+        """True if a follower's disk is full, and the other ISR members are too few to commit (rule full-disk)."""
+        if self.leader is None or self.full_replicas is None:
+            return False
+        return len(self.leader.isr - self.full_replicas) < self.leader.min_isr()
+
+    def min_isr_with(self, isr: Collection[int]) -> int:
+        """The min ISR that the leader applies to this ISR (rule added-replica). A follower may ask too."""
+        if self.leader is not None:
+            return self.leader.min_isr()
+        added = sum(each in isr for each in self.adding)
+        return effective_min_isr(self.log.config.min_insync_replicas, min(self.replica_count + added, sys.maxsize))
 
     def maybe_shrink_isr(self, monotonic_ms: int) -> tuple[Effect, ...]:
         if self.leader is None:

@@ -9,11 +9,12 @@ Rolling upgrades depend on each mark: add one, and change none.
     the end of an epoch             Fetch         offset BEYOND_LOG_END         names a divergence  needs no Read
     do you have these tombstones?   Fetch         the same, and a log start     its high watermark  flushes up to there
     do your disks work?             ApiVersions   client id WATCHDOG_CLIENT     always responds     may give an error
+    do these replicas have space?   ListOffsets   `space_client_id`             offsets, or errors  errors if full
     is this my latest connection?   markers       `marker_client_id`            takes all           refuses old ones
 
 The repair and `suspicions` ask the first two, and `kraft/rebooted_logs` the third. The controller's `log_end_query` and
-`suspicions` ask the fourth, and `tombstone_guard`, `watchdog` and `other_brokers` the rest. A Fetch is a consumer's,
-which followers answer too.
+`suspicions` ask the fourth, and `tombstone_guard`, `watchdog`, `peer_space` and `other_brokers` the rest. A Fetch is a
+consumer's, which followers answer too.
 """
 
 import re
@@ -21,10 +22,12 @@ from collections.abc import Mapping
 
 from kstore._native.batches.batch import HEADER_SIZE, RecordBatch, iter_batches
 from kstore._native.checks.sound_part import sound_part
+from kstore.error_names import error_codes
 from kstore.errors import UnknownServerError
-from kstore.model import BEYOND_LOG_END, ZERO_UUID, TopicPartition
+from kstore.model import BEYOND_LOG_END, EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_UUID, TopicPartition
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
-from kstore.replica.partition import Partition
+from kstore.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
+from kstore.replica.partition import DEBUGGING_CONSUMER, Partition
 
 FETCH_VERSION = 17
 # A read in a damaged range gets CORRUPT_MESSAGE at once.
@@ -36,6 +39,43 @@ TAIL_RACK = ".kstore-tail"
 MAX_BYTES = 1 << 20
 WATCHDOG_CLIENT = "kstore-watchdog"
 MARKER_CLIENT = re.compile(r"broker-(\d{1,10})-transactions-(\d{1,19})-(\d{1,19})")
+SPACE_VERSION = 5
+SPACE_CLIENT = re.compile(r"broker-(\d{1,10})-space")
+# Kafka refuses the question if its sender may not describe the topic, which says nothing against the disk.
+HAS_SPACE = error_codes("NONE", "TOPIC_AUTHORIZATION_FAILED")
+
+
+def space_client_id(broker_id: int) -> str:
+    return f"broker-{broker_id}-space"
+
+
+def space_request(is_full: Mapping[TopicPartition, bool]) -> ListOffsetsRequest:
+    """Asks for the end of each partition whose replica on the sender is full, and for the start of the others."""
+    kind, topics = ListOffsetsRequest, dict[str, list[ListOffsetsRequest.ListOffsetsPartition]]()
+    for key in is_full:
+        timestamp = LATEST_TIMESTAMP if is_full[key] else EARLIEST_TIMESTAMP
+        asked = kind.ListOffsetsPartition(partition_index=key.partition, timestamp=timestamp)
+        topics.setdefault(key.topic, []).append(asked)
+    rows = [kind.ListOffsetsTopic(name=name, partitions=partitions) for name, partitions in topics.items()]
+    return kind(replica_id=DEBUGGING_CONSUMER, topics=rows)
+
+
+def full_in(request: ListOffsetsRequest) -> set[TopicPartition]:
+    return {
+        TopicPartition(topic.name, each.partition_index)
+        for topic in request.topics
+        for each in topic.partitions
+        if each.timestamp == LATEST_TIMESTAMP
+    }
+
+
+def with_space_in(response: ListOffsetsResponse) -> set[TopicPartition]:
+    return {
+        TopicPartition(topic.name, each.partition_index)
+        for topic in response.topics
+        for each in topic.partitions
+        if each.error_code in HAS_SPACE
+    }
 
 
 def marker_client_id(broker_id: int, broker_epoch: int, number: int) -> str:

@@ -18,7 +18,7 @@ from kstore._native.storage.file_records import FileRecords
 from kstore.log.file_table import JOURNAL_DIR
 from kstore.log.storage.checkpoint_file import TXN_INDEX_SUFFIX
 from kstore.log.storage.directory import LOG_SUFFIX, DiskDirectory
-from kstore.log.storage.disk_space import DiskSpace
+from kstore.log.storage.disk_space import RESERVE_BYTES
 from tests.durable.disk import mixed
 
 EPOCHS = "leader-epoch-checkpoint"
@@ -37,6 +37,9 @@ class Disks:
         self.journals: dict[str, bytearray] = {}
         self.failed: set[str] = set()
         self.full: set[str] = set()
+        # The size of each reserve, and by directory the bytes that are left of an open loan (`reserves.py`).
+        self.reserve_bytes = 2 * RESERVE_BYTES
+        self.lent: dict[str, int] = {}
 
     def directory_of(self, name: str, number: int = 0) -> str:
         return os.path.join(self.root, name, f"d{number}")
@@ -67,6 +70,13 @@ class Disks:
 
     def is_full(self, path: str) -> bool:
         return any(path.startswith(full) for full in self.full)
+
+    def use_loan(self, path: str, size: int) -> bool:
+        """False if no open loan has room for these bytes of a segment."""
+        directory = os.path.dirname(os.path.dirname(path))
+        if has_room := self.lent.get(directory, -1) >= size:
+            self.lent[directory] -= size
+        return has_room
 
     def lose_power(self, name: str, choose: random.Random) -> int:
         """Discards a random part of the unsynced data of a broker's logs. Returns the number of lost bytes."""
@@ -133,7 +143,8 @@ class SimRecords(FileRecords):
     def append(self, buffer: Any, position: int = 0, size: int = -1) -> int:
         if disks is not None and disks.failed:
             disks.check(str(self.path))
-        if disks is not None and disks.full and disks.is_full(str(self.path)):
+        is_full = disks is not None and disks.full and disks.is_full(str(self.path))
+        if is_full and not disks.use_loan(str(self.path), len(buffer) - position if size < 0 else size):
             raise OSError(errno.ENOSPC, "injected: the disk is full", str(self.path))
         return super().append(buffer, position, size)
 
@@ -152,13 +163,6 @@ class SimRecords(FileRecords):
         disks.check(path)
         # The sync covers the whole file, because no append can run during a simulated sync.
         disks.synced[path] = self.size_in_bytes
-
-
-def measure(space: DiskSpace, _reserve_bytes: int) -> bool:
-    """`DiskSpace.measure` without a look at the real file system."""
-    assert disks is not None
-    space.was_refused = False
-    return disks.is_full(space._path)
 
 
 def patched_methods() -> dict[str, Callable[..., Any]]:

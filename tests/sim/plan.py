@@ -16,6 +16,8 @@ PATIENCE_S = 50.0
 NEVER_S = 1000.0
 # The `other` of a hang in which the writeback holds all writers back.
 CONGESTED = "congested"
+# The `closing` of `all_disks_full.py`.
+ALL_DISKS_FULL = "all disks full"
 
 
 class Event(NamedTuple):
@@ -187,6 +189,7 @@ def plan_of(seed: int, kinds: frozenset[str] | None = None) -> Plan:
         producers.append((1, False))
     if choose.random() < 0.3:
         producers.append((-1, True))
+    has_full_disks = kinds is None and random.Random(f"closing disks {seed}").random() < 0.2
     return Plan(
         seed,
         brokers,
@@ -195,7 +198,7 @@ def plan_of(seed: int, kinds: frozenset[str] | None = None) -> Plan:
         tuple(producers),
         choose.choice((1, 2)),
         tuple(sorted(events)),
-        closing=choose.choice(("", "", "kill", "pause", "isolate")),
+        closing=ALL_DISKS_FULL if has_full_disks else choose.choice(("", "", "kill", "pause", "isolate")),
         # These values have their own random generators, so that they do not change the rest of the plan.
         transactional_ids=random.Random(f"transactions {seed}").choice((0, 0, 1, 2)),
         has_slow_producers=random.Random(f"slow producers {seed}").random() < 0.5,

@@ -21,13 +21,13 @@ from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.partition.log_state import LogState
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.directory import DiskDirectory
-from kstore.log.storage.disk_space import DiskSpace
 from kstore.replica.partition import Partition
 from kstore.server.waiting.disk_threads import DiskThreads, ThreadWork
 from tests.sim import disk, kazoo_client, listeners
 from tests.sim.broker import Complaints
 from tests.sim.journals import simulated_journals
 from tests.sim.loop import SimLoop
+from tests.sim.reserves import simulated_reserves
 from tests.sim.slow_disk import slow_disks
 from tests.sim.watchdog import SimWatchdogThread
 
@@ -89,7 +89,7 @@ def simulated(
         enter(patch.object(DiskThreads, "_hand_over", hand_over))
         enter(slow_disks(seed))
         enter(simulated_journals(disks, seed))
-        enter(patch.object(DiskSpace, "measure", disk.measure))
+        enter(simulated_reserves(disks))
         # Inode numbers differ from run to run.
         enter(patch.object(DirLock, "id_in", lambda lock, boot_id: f"{boot_id} {lock.path.removeprefix(disks.root)}"))
         for name, method in disk.patched_methods().items():

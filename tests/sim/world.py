@@ -13,6 +13,7 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import READ_COMMITTED, TopicPartition
 from tests.sim import surroundings
 from tests.sim.admin import Admin
+from tests.sim.all_disks_full import AllDisksFull
 from tests.sim.broker import TIMEOUT_CHECK_MS, SimBroker
 from tests.sim.clients import Consumer, Producer
 from tests.sim.disk import Disks
@@ -23,7 +24,7 @@ from tests.sim.ledger import Ledger, values
 from tests.sim.loop import NOBODY, Process, SimLoop
 from tests.sim.monitor import Monitor, stale_setting
 from tests.sim.network import Network
-from tests.sim.plan import PATIENCE_S, SCRATCH, TOPIC, Event, Plan
+from tests.sim.plan import ALL_DISKS_FULL, PATIENCE_S, SCRATCH, TOPIC, Event, Plan
 from tests.sim.slow_producers import LEAD_S, SlowProducer, SlowTransactionalProducer
 from tests.sim.transactional_producer import TransactionalProducer
 from tests.sim.transactions import Transactions
@@ -335,6 +336,8 @@ class World:
 
     def _close(self) -> bool:
         """Checks that the cluster accepts writes while one broker is away, and recovers when it returns."""
+        if self.plan.closing == ALL_DISKS_FULL:
+            return AllDisksFull(self).run()
         choose = random.Random(f"closing {self.plan.seed}")
         candidates = self.brokers
         if self.plan.closing == "isolate":

@@ -13,6 +13,7 @@ from kazoo.client import KazooClient
 from tests.chaos.cluster import eventually
 from tests.chaos.disk import CLUSTER_FILE_SYSTEM, fill, small_disk, why_no_small_disk
 from tests.judge.kafka import ZooKeeper
+from tests.zk import all_disks_full
 from tests.zk.admin_requests import json_at, znodes
 from tests.zk.zk_brokers import (
     Ledger,
@@ -128,10 +129,11 @@ def test_disks_that_fill_together_keep_a_leader_and_a_topic_can_be_deleted(
         small = written(members, "small", 10)
         for member in members[1:]:
             fill(member.log_directory / "filler")
-        eventually(lambda: [len(isr_of(zk, topic)) for topic in ("large", "small")], wanted=lambda n: n == [1, 1])
+        eventually(lambda: ["stays in the ISRs" in each.log_text() for each in members[1:]], wanted=all)
+        wait_for_isrs(zk, {"large": {2, 3, 4}, "small": {2, 3, 4}})
         assert consumed(members, "small", 10) == small.acknowledged
 
-        restarted = next(members[number - 1] for number in (2, 3, 4) if number not in isr_of(zk, "small"))
+        restarted = members[2]
         restarted.stop()
         fill(restarted.log_directory / "filler")
         restarted.start()
@@ -141,3 +143,22 @@ def test_disks_that_fill_together_keep_a_leader_and_a_topic_can_be_deleted(
         admin.delete_topics(["large"])["large"].result(30)
         wait_for_isrs(zk, {"small": {2, 3, 4}})
         written(members, "small", 10)
+
+
+@pytest.fixture
+def small_cluster(empty_zookeeper: ZooKeeper, tmp_path: Path) -> Iterator[all_disks_full.SmallCluster]:
+    settings = DEFAULTS | all_disks_full.SETTINGS
+    members = [kstore_member(tmp_path, number, empty_zookeeper, settings) for number in (1, 2, 3)]
+    with all_disks_full.small_cluster(members) as started:
+        yield started
+
+
+@pytest.mark.parametrize("fills_one_first", [False, True])
+def test_groups_and_transactions_work_when_all_disks_are_full(
+    small_cluster: all_disks_full.SmallCluster, fills_one_first: bool
+) -> None:
+    all_disks_full.check_groups_and_transactions(small_cluster, fills_one_first=fills_one_first)
+
+
+def test_each_way_out_frees_a_cluster_whose_disks_are_all_full(small_cluster: all_disks_full.SmallCluster) -> None:
+    all_disks_full.check_ways_out(small_cluster)

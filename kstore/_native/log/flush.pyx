@@ -119,7 +119,10 @@ def begin_flush(LogCore log not None, Scope scope=Scope.EVERYTHING):
     durability, state, epochs = log._durability, log.producer_state, log.leader_epoch_cache
     cdef SegmentCore active = log._active
     cdef FlushJobCore job = log._job_type(log, scope)
-    cdef bint is_due = not is_awaited or end_offset - <int64_t>state.snapshot_offset >= RECORDS_PER_SNAPSHOT
+    cdef bint is_due = not is_awaited or (
+        # A full disk would refuse the snapshot, and so the flush that commits and markers wait for.
+        end_offset - <int64_t>state.snapshot_offset >= RECORDS_PER_SNAPSHOT and not log.log_dir.space.is_short
+    )
     cdef bint has_sealed = bool(durability.sealed) or log.recovery_point < active.base_offset
     try:
         # An awaited flush leaves out the offset and time index, because recovery completes them.

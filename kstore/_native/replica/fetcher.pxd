@@ -84,6 +84,8 @@ cdef class PartitionFetchState:
     cdef public int64_t leader_start
     cdef public int64_t bounds_asked_ms
     cdef public bint reports_start
+    # The records that the reserve of the full disk had no room for, or None.
+    cdef public object backlog
     # True if the log may have the mark of an unfinished copy.
     cdef public bint is_copying
     # The last known `stored_start_offset` of the log.
@@ -153,5 +155,6 @@ cdef class FetcherCore:
         FetchedFields *fields,
     ) except -1
     cdef int plan(self, Round *round, Fetched *fetched, FollowerFetchResponse response) except -1
+    cdef int copy_to_full_disk(self, Round *round, Fetched *fetched, FollowerFetchResponse response) except -1
     cdef int finish_all(self, Round *round, FollowerFetchResponse response) except -1
     cdef int finish(self, Fetched *fetched, int64_t monotonic_ms) except -1

@@ -1,11 +1,13 @@
 from abc import abstractmethod
 from collections.abc import Iterable
+from contextlib import AbstractContextManager
 from enum import IntFlag
 
 from kstore._native.codec.follower_fetch import FetchedPartition, FollowerFetchRequest, FollowerFetchResponse
 from kstore.errors import KafkaError
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.model import TopicPartition
+from kstore.replica.backlog import Backlog
 from kstore.replica.partition import Partition
 from kstore.replica.suspicions import Suspicion
 
@@ -32,6 +34,7 @@ class PartitionFetchState:
     leader_start: int
     bounds_asked_ms: int
     reports_start: bool
+    backlog: Backlog | None
     is_copying: bool
     requested: object | None
     kept: FetchedPartition | None
@@ -76,8 +79,18 @@ class FetcherCore:
     # The steps that `Fetcher` in `replica/fetcher.py` adds:
 
     @abstractmethod
+    def stays_behind(self, partition: Partition, state: PartitionFetchState) -> bool:
+        """True if this replica, whose disk is full, copies no records now."""
+
+    @abstractmethod
+    def loan_for_copy(
+        self, partition: Partition, state: PartitionFetchState, data: FetchedPartition
+    ) -> AbstractContextManager[object] | None:
+        """The loan with which a full disk takes these records, or None if they are to be left out."""
+
+    @abstractmethod
     def on_full_disk(self, state: PartitionFetchState, monotonic_ms: int) -> None:
-        """Asks for the leader's log start now and then, because a full disk takes no records."""
+        """Asks for the leader's log start now and then, for a replica that stays behind."""
 
     @abstractmethod
     def is_throttled(self, partition: Partition, lag: int, monotonic_ms: int) -> bool:

@@ -24,6 +24,8 @@ cdef class PartitionCore:
     cdef public int32_t leader_id
     cdef public int32_t leader_epoch
     cdef public bint awaits_epoch
+    # The other brokers whose replica is on a full disk, or None if there are none (`replica/full_replicas.py`).
+    cdef public frozenset full_replicas
     # The `since_epoch` of this broker's last terms as the leader -> the high watermark at their end. None at first.
     cdef dict ended_terms
     # The requests that wait for its records, and for its high watermark. `requests/effects.pyx` sets and reads them.

@@ -1,5 +1,4 @@
 from abc import abstractmethod
-from contextlib import AbstractContextManager
 
 from typing_extensions import Buffer
 
@@ -24,6 +23,7 @@ class ArchiveCore:
 
 class PartitionCore:
     archive: Archive | None
+    full_replicas: frozenset[int] | None
     @property
     def start_offset(self) -> int: ...
     def append_as_leader(
@@ -56,5 +56,5 @@ class PartitionCore:
         """True if the append that has raised `error` can be repeated."""
 
     @abstractmethod
-    def coordinator_loan(self, size: int) -> AbstractContextManager[object]:
-        """Lends the reserve of a full disk to a write of a coordinator."""
+    def require_space(self, leader: Leader) -> None:
+        """Raises KafkaStorageError if a full disk, here or on a follower, allows no records of producers."""

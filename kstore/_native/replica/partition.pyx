@@ -55,21 +55,20 @@ cdef class PartitionCore:
         """Appends one batch (see Leader.append). Raises NotLeaderOrFollowerError if this broker is not the leader."""
         cdef LeaderCore leader = self.leader_for_append(origin)
         if origin == COORDINATOR and self.log.log_dir.space.is_short:
-            with self.coordinator_loan(size):
+            with self.log.log_dir.space.loan_for_append(size):
                 return leader.append(buffer, position, size, required_acks, now_ms, wait, checked, origin)
         return leader.append(buffer, position, size, required_acks, now_ms, wait, checked, origin)
 
     cdef LeaderCore leader_for_append(self, str origin):
-        """Raises NotLeaderOrFollowerError, and KafkaStorageError if the full disk allows no append."""
+        """Raises NotLeaderOrFollowerError, and KafkaStorageError if a full disk allows no append."""
         cdef LeaderCore leader = self.require_leader(-1) if self.leader is None else self.leader
         if self.awaits_epoch:
             raise KafkaStorageError(f"{self.topic_partition} needs a new leader epoch, but the disk is full")
         if self.archive is not None and self.archive.checks_appends:
             self.archive.check_append(-1)
         cdef DiskSpaceCore space = self.log.log_dir.space
-        if space.is_full and space.loans and origin != COORDINATOR:
-            # A thread is using the reserve. Records would take its space, and the reserve could not be filled again.
-            raise KafkaStorageError(f"{self.topic_partition}: no space left on the disk")
+        if (space.is_full or self.full_replicas is not None) and origin != COORDINATOR:
+            self.require_space(leader)
         return leader
 
     cdef int plan_as_follower(

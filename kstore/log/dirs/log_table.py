@@ -9,7 +9,7 @@ import os
 import time
 from collections import Counter
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 
 from kstore._native.system import calls
 from kstore.errors import KafkaStorageError
@@ -35,7 +35,7 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.directory import DiskDirectory, partition_dir_name
 from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import LogDir
-from kstore.model import TopicPartition
+from kstore.model import INTERNAL_TOPICS, TopicPartition
 
 logger = logging.getLogger(__name__)
 
@@ -317,8 +317,11 @@ class LogTable:
         if (future := self.moves.futures.get(topic_partition)) is not None and future.topic_id != topic_id:
             self.moves.give_up(topic_partition, now_ms=now_ms)  # It belongs to an earlier topic of this name.
         for log_dir in self._candidates(live, directory_id, self.moves.preferred.pop(topic_partition, "")):
+            # The first group or transaction of a cluster may come when the disks are full.
+            may_borrow = log_dir.space.is_short and topic_partition.topic in INTERNAL_TOPICS
             try:
-                log = self._create(log_dir, topic_partition, topic_id, config or self.default_config, now_ms)
+                with log_dir.space.loan_for_append(0) if may_borrow else nullcontext():
+                    log = self._create(log_dir, topic_partition, topic_id, config or self.default_config, now_ms)
             except OSError as error:
                 log_dir.io_error(f"creating the log of {topic_partition}", error)
                 continue

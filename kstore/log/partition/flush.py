@@ -1,5 +1,7 @@
 """Selects the files of rare flush jobs (`_native/log/flush.pyx`), and runs jobs in the calling thread."""
 
+from contextlib import nullcontext
+
 from kstore._native.log.flush import Scope, begin_flush
 from kstore.errors import DiskWaitError, KafkaStorageError, KstoreError
 from kstore.log.partition.flush_job import FlushJob
@@ -10,6 +12,13 @@ from kstore.log.storage.disk_space import MAX_MARGIN_BYTES, FileSystemSize
 
 def add_segments(log: LogState, job: FlushJob, *, closing: bool, is_awaited: bool) -> None:
     """Adds the files of the segments that are not durable. Raises OSError."""
+    space = log.log_dir.space
+    # Commits and markers wait for such a flush, so a full disk must not refuse its indexes.
+    with space.loan_for_append(0) if is_awaited and space.is_short else nullcontext():
+        _add_segments(log, job, closing=closing, is_awaited=is_awaited)
+
+
+def _add_segments(log: LogState, job: FlushJob, *, closing: bool, is_awaited: bool) -> None:
     active, durability = log._active, log._durability
     if log.recovery_point >= active.base_offset and not durability.sealed:
         segments = [active]

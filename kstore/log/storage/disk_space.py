@@ -4,13 +4,15 @@ Every way to free space needs a little space first: a start writes checkpoints, 
 So `.kstore_reserve` holds allocated blocks without content. They are lent to such an operation, and what it has not
 used is taken back at once, before records or other programs get it. Kafka ignores the file.
 
+In a cluster the reserve has a second part, into which a follower copies its leader's last records (rule full-disk).
+
 A full disk counts as full until there is a margin of free space, so that it does not change its state with each append.
 """
 
 import errno
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from threading import Lock
 
 from kstore._native.log.fields import DiskSpaceCore
@@ -25,6 +27,11 @@ BLOCK_BYTES = 4 * KIB
 # The size of the reserve. At a stop a partition may need a block for each index, its snapshot and its epochs.
 RESERVE_BYTES = MIB
 RESERVE_BYTES_PER_PARTITION = 16 * KIB
+# The part for copies is 1/16 of the file system, up to this size. It is allocated when less than 16 times as much is
+# free, so most disks never have it.
+MAX_COPY_BYTES, COPY_PART = 64 * MIB, 16
+# Besides its batch, an append may write a leader epoch and entries of the indexes.
+APPEND_EXTRA_BYTES = 16 * KIB
 # The smallest loan, because XFS creates a file only if about 200 KiB are free. A start or stop leaves this much in the
 # reserve, because another program may take what is lent.
 SMALL_LOAN_BYTES = 256 * KIB
@@ -80,16 +87,19 @@ class DiskSpace(DiskSpaceCore):
     """The space of one log directory. Any thread may call its methods, and they raise no OSError.
 
     `is_full` and `last_size` are the results of the last measurement. `was_refused` is true if a write has found no
-    space since then. `loans` counts the loans for which a part of the reserve is free now.
+    space since then. `loans` counts the loans for which a part of the reserve is free now. The reserve has its part
+    for copies if `takes_copies` is true.
     """
 
-    __slots__ = ("_lock", "_path", "_wanted", "last_size")
+    __slots__ = ("_before_loans", "_lock", "_path", "_wanted", "last_size", "takes_copies")
 
     def __init__(self, path: str) -> None:
         self._path = path
         self._lock = Lock()
         self.loans = 0
-        self._wanted = 0
+        # The size of the reserve before the loans that are open, and its full size without the part for copies.
+        self._before_loans = self._wanted = 0
+        self.takes_copies = False
         self.last_size: FileSystemSize | None = None
         self.is_full = False
         self.was_refused = False
@@ -97,6 +107,30 @@ class DiskSpace(DiskSpaceCore):
     def can_spare(self, size: int) -> bool:
         """True if half of the reserve is left after a loan of `size` bytes to an operation that frees no space."""
         return self._reserved() - size >= self._wanted // 2
+
+    def has_room(self, size: int, *, is_from_producers: bool) -> bool:
+        """True if a full disk can take an append. The records of producers leave a part to the coordinators."""
+        kept = self._wanted * 3 // 4 if is_from_producers else self._wanted // 2
+        room = max(0, self._reserved() - kept)
+        # More than the margin is only free on a full disk if a quota keeps us from using it.
+        if (last := self.last_size) is not None and last.available < last.margin and not self.loans:
+            room += last.available
+        return size + APPEND_EXTRA_BYTES <= room
+
+    def loan_for_append(self, size: int) -> AbstractContextManager[None]:
+        """Lends the space for an append that consumers wait for, as long as half of the reserve is left."""
+        spare = self._reserved() - self._wanted // 2
+        return self.loan(min(size + APPEND_EXTRA_BYTES, spare) if spare >= APPEND_EXTRA_BYTES else 0)
+
+    def confirm_margin(self) -> bool:
+        """True if the margin is free right now. Otherwise the disk counts as full from the next measurement on, as
+        after a refused write. It may wait for the disk."""
+        with self._lock:
+            if not self.is_short:
+                size = FileSystemSize(self._path)
+                if size.available < size.margin and self._lacks_margin(size):
+                    self.was_refused = True
+            return not self.is_short
 
     def measure(self, reserve_bytes: int) -> bool:
         """Fills the reserve up to `reserve_bytes`, and returns whether the disk is full. It may wait for the disk."""
@@ -106,43 +140,57 @@ class DiskSpace(DiskSpaceCore):
             was_short, self.was_refused = self.is_short, False
             size = FileSystemSize(self._path)
             self._wanted = min(reserve_bytes, size.total // 8)
-            if self._reserved() < self._wanted:
-                self._fill(self._wanted)
+            reserved = self._reserved()
+            if reserved < (wanted := self._wanted + self._copy_bytes(size, reserved)):
+                self._fill(wanted)
                 size = FileSystemSize(self._path)
             self.last_size = size
-            # Only an allocation is a proof, because the sizes show neither quotas nor a lack of inodes.
             if was_short:
-                return size.free < size.margin or self._refuses(size.margin)
+                return self._lacks_margin(size)
             return size.available < SMALL_LOAN_BYTES and self._refuses(FULL_BELOW_BYTES)
+
+    def _copy_bytes(self, size: FileSystemSize, reserved: int) -> int:
+        """The size that the part for copies should have now. It leaves twice the margin, so it fills no disk."""
+        if not self.takes_copies or size.available > COPY_PART * MAX_COPY_BYTES:
+            return 0
+        left = size.available + reserved - self._wanted - 2 * size.margin
+        return max(0, min(left, size.total // COPY_PART, MAX_COPY_BYTES)) // BLOCK_BYTES * BLOCK_BYTES
+
+    def _lacks_margin(self, size: FileSystemSize) -> bool:
+        """Only an allocation is a proof of space, because the sizes show neither quotas nor a lack of inodes."""
+        return size.free < size.margin or self._refuses(size.margin)
 
     @contextmanager
     def loan(self, size: int | None = SMALL_LOAN_BYTES) -> Iterator[None]:
         """Frees `size` bytes of the reserve during the block if the disk lacks them; most of it if `size` is None."""
-        reserved = self._lend(size)
+        is_lent = self._lend(size)
         try:
             yield
         finally:
-            if reserved:
+            if is_lent:
                 with self._lock:
-                    self._fill(reserved)
+                    if self.loans == 1:  # Otherwise it would take the space of another thread's loan.
+                        self._fill(self._before_loans)
                     self.loans -= 1
 
-    def _lend(self, size: int | None) -> int:
-        """Returns the size of the reserve before the loan, or 0 if nothing was lent."""
+    def _lend(self, size: int | None) -> bool:
+        """False if nothing was lent."""
         reserved = self._reserved()
         if size != 0:
             size = max(size or reserved - SMALL_LOAN_BYTES, SMALL_LOAN_BYTES)
         if not size or not reserved or (not self.is_short and FileSystemSize(self._path).available >= size):
-            return 0
+            return False
         with self._lock:
             reserved = self._reserved()
             try:
                 with self._opened(RESERVE_FILE) as descriptor:
                     os.ftruncate(descriptor, max(0, reserved - size))
             except OSError:
-                return 0
-            self.loans += bool(reserved)
-        return reserved
+                return False
+            if not self.loans:
+                self._before_loans = reserved
+            self.loans += 1
+        return True
 
     def _reserved(self) -> int:
         """The allocated size of the reserve. A copy of the directory may have the file without its blocks."""

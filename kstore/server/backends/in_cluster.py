@@ -46,7 +46,7 @@ class ClusterBackend(MetadataBackend, ABC):
         context.replicas.alive = set()
         context.replicas.is_elsewhere = self._is_known
         for log_dir in context.replicas.logs.dirs:
-            log_dir.is_in_cluster = True
+            log_dir.is_in_cluster = log_dir.space.takes_copies = True
         context.effects.replication = replication
         new_client = partial(client_to, context, in_poller=True)
         others = context.other_brokers = OtherBrokers(self._member, context.node_id, new_client)

@@ -39,11 +39,13 @@ from kstore.model import (
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from kstore.protocol.schema import Message, as_structs
 from kstore.replica.partition import CONSUMER, DEBUGGING_CONSUMER, Partition
+from kstore.replica.peer_questions import SPACE_CLIENT
 from kstore.server.access.actions import DESCRIBE_TOPIC
 from kstore.server.context import Context
 from kstore.server.network.inter_broker_listener import follower_or_consumer, may_be_from_broker
 from kstore.server.replication.followed import is_followed
-from kstore.server.responses.respond import ResponseSteps, respond_in_slices
+from kstore.server.replication.peer_space import answer_space_question
+from kstore.server.responses.respond import ResponseSteps, respond_in_slices, respond_later
 
 # The version from which a negative timestamp has its meaning.
 SPECIAL_FROM = {
@@ -119,6 +121,8 @@ class ListOffsetsHandler(ListOffsetsCore):
         self, request: Request, asked: ListOffsetsRequest, results: list[TopicResult], repeated: set[tuple[str, int]]
     ) -> object:
         search = Search(self, request, asked)
+        if search.is_from_broker and (sender := SPACE_CLIENT.fullmatch(request.client_id or "")):
+            return respond_later(self.context, request, answer_space_question(self.context, int(sender[1]), asked))
         is_question = asked.replica_id == CONSUMER or not search.is_from_broker  # Elections wait for the others.
         return respond_in_slices(self.context, request, search.answer(results, repeated), is_question=is_question)
 
@@ -262,13 +266,6 @@ class Search:
                 replica_id=replica_id,
             )
 
-        if archive is not None and replica_id >= 0:
-            archive.stuck_followers.on_bounds_request(
-                partition.require_leader(part.current_leader_epoch),
-                replica_id,
-                fetch_wait_ms=self.context.config.replica_fetch_wait_max_ms,
-                monotonic_ms=self.context.clock.monotonic_ms(),
-            )
         if archive is None or replica_id != CONSUMER:
             return search_log(wait)
         partition.check_epoch(part.current_leader_epoch)

@@ -30,7 +30,6 @@ from kstore.replica.effects import LogStartAdvanced
 from kstore.replica.partition import Partition
 from kstore.server.remote.reader import Failure, Reader
 from kstore.server.remote.shared import PartitionCalls, Shared
-from kstore.server.remote.stuck_followers import StuckFollowers
 
 rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=60)
 
@@ -90,7 +89,6 @@ class Archive(ArchiveCore):
         self.outline: Outline | None = None
         # The write id and the local start from which the outline was made.
         self._outlined: tuple[str, int] | None = None
-        self.stuck_followers = StuckFollowers()
         self.reader = Reader(self.files, self.wake_readers, self._on_failed_read)
         self.swapping = asyncio.Lock()
         # The leader epoch in which this broker must not change the archive, and why.
@@ -124,7 +122,7 @@ class Archive(ArchiveCore):
 
     @property
     def may_have_full_disk(self) -> bool:
-        return self.log.log_dir.space.is_full or self.stuck_followers.exist
+        return self.log.log_dir.space.is_full or self.partition.full_replicas is not None
 
     @property
     def has_future_timestamp(self) -> bool:

@@ -207,8 +207,6 @@ class Tiering:
         """The logs of such partitions may not change any more, so the agenda does not list them."""
         self._disks_due_ms = monotonic_ms + FOLLOWER_CHECK_MS
         for rounds in self._rounds.values():
-            if (leader := rounds.archive.partition.leader) is not None:
-                rounds.archive.stuck_followers.update(leader, monotonic_ms)
             if rounds.archive.may_have_full_disk:
                 rounds.tend()
 

@@ -32,7 +32,7 @@ def upload_bound(archive: Archive) -> int:
     log = archive.log
     stable_offset = log.last_stable_offset
     segment = log.segments.floor(stable_offset)
-    is_blocked = log.log_dir.space.is_full or archive.stuck_followers.block_commits
+    is_blocked = log.log_dir.space.is_full or archive.partition.lacks_followers_with_space
     return stable_offset if is_blocked or segment is None else segment.base_offset
 
 

@@ -1,5 +1,6 @@
 """Mutants of the code that enforces the rules in docs/internals. Each starts with its rule's name."""
 
+from tests.sim.mutants.full_disk_rules import FULL_DISK_MUTANTS
 from tests.sim.mutants.journal_rules import JOURNAL_MUTANTS
 from tests.sim.mutants.mutant import Mutant
 from tests.sim.mutants.outage_rules import OUTAGE_MUTANTS
@@ -966,6 +967,7 @@ MUTANTS = (
         "",
         HANG_TESTS,
     ),
+    *FULL_DISK_MUTANTS,
     *JOURNAL_MUTANTS,
     *OUTAGE_MUTANTS,
     *TIERED_MUTANTS,

@@ -93,9 +93,9 @@ TIERED_MUTANTS = (
     Mutant(
         "release-last/3",
         "each live follower outside the ISR counts as full",
-        "server.remote.stuck_followers:StuckFollowers.update",
-        "each.last_ms - each.first_ms >= STUCK_MS for each in self._requests.values()",
-        "each in leader.alive and each not in leader.isr for each in leader.followers",
+        "server.remote.archive:Archive.may_have_full_disk",
+        "self.partition.full_replicas is not None",
+        "(it := self.partition.leader) is not None and bool(set(it.followers).intersection(it.alive) - it.isr)",
         ("tests/sim/tiered/test_full_followers.py",),
     ),
     Mutant(

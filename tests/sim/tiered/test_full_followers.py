@@ -4,12 +4,11 @@ from unittest.mock import patch
 
 from kstore.replica.fetcher import Fetcher
 from kstore.server.handlers.fetch import FetchHandler
-from kstore.server.remote.stuck_followers import STUCK_MS
 from tests.sim.tiered.scripted import TieredCluster, story
 
 KEEPS_ALL = {"local.retention.bytes": "-2"}
 THROTTLED = {"leader.replication.throttled.replicas": "*", "follower.replication.throttled.replicas": "*"}
-LONG_S = 4 * STUCK_MS / 1000
+LONG_S = 40.0
 
 
 def move_with_used_up_quota(cluster: TieredCluster, side: type) -> None:

@@ -86,6 +86,7 @@ def test_full_followers_that_lag_become_free_after_an_outage(cluster: TieredClus
     cluster.begin([2, 3, 4])
     with cluster.trouble():
         cluster.fill(30)
+        cluster.disks.reserve_bytes = 0
         cluster.disks.full |= {cluster.disks.directory_of("b3"), cluster.disks.directory_of("b4")}
         assert cluster.send(b"uncommitted").error_code
         limit_disks(cluster, 8000)
@@ -110,7 +111,7 @@ def test_leader_with_room_releases_for_full_followers(cluster: TieredCluster) ->
     cluster.begin([2, 3, 4], {"local.retention.bytes": "-2", "segment.bytes": "1000000"})
     cluster.fill(30)
     limit_disks(cluster, 8000, ("b3", "b4"))
-    cluster.until(lambda: cluster.isr == {2})
+    assert len(cluster.disks.full) == 2
     cluster.until(lambda: not cluster.disks.full and cluster.isr == {2, 3, 4})
     assert cluster.read() == [b"old"] * 30
 

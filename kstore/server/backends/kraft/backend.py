@@ -95,7 +95,8 @@ class KraftBackend(ClusterBackend):
         self._alter_partitions = AlterPartitionManager(context, member)
         # Half of a session, because the last heartbeat may be older than the metadata.
         self._lease_s: float = context.config.value("broker.session.timeout.ms") / 2000
-        self._directories = Directories(context, member, FullDisks(context, member, self._fetchers))
+        self._full_disks = FullDisks(context, member)
+        self._directories = Directories(context, member, self._full_disks)
         self._rebooted_logs = RebootedLogs(
             context, member, lead=self._lead_compared, on_compared=self._on_logs_compared
         )
@@ -160,6 +161,7 @@ class KraftBackend(ClusterBackend):
         if self._context.config.controlled_shutdown_enable and not self.member.has_failed:
             await self.member.lifecycle.shut_down()
         self._fetchers.stop()
+        self._full_disks.close()
         self.member.stop()
 
     async def leave(self) -> None:

@@ -120,7 +120,7 @@ class ClusterMember:
         self.controller_request_handler = ControllerRequestHandler(context, self)
         self.config_listener = ConfigListener(context, self, self.controller.watches.on_configs_changed)
         self.fetchers = ReplicaFetchers(context, self)
-        self.full_disk_handover = FullDiskHandover(context, self, self.session, self.fetchers)
+        self.full_disk_handover = FullDiskHandover(context, self, self.session)
         self.alter_partitions = AlterPartitionManager(context, self)
 
     # --- registration ---

@@ -5,13 +5,13 @@ LeaderAndIsr request, and responds KAFKA_STORAGE_ERROR for these replicas. The c
 shrinks the ISRs. Then the broker reports the replicas as online again, because a Kafka controller deletes no topic that
 has an offline replica. They stay out of the ISR, because they do not fetch (replica/fetcher.py).
 
-The disks of a cluster often fill together, so brokers take turns (cluster/zk/turns.py). Otherwise the last two members
-could leave at once, and a Kafka controller would not elect one when they are online again.
+Brokers take turns (cluster/zk/turns.py), because what they know of each other's disks may be a moment old. Otherwise
+the last two members could leave at once, and a Kafka controller would not elect one when they are online again.
 """
 
 import logging
 from asyncio.tasks import sleep
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from kstore.cluster.image import PartitionImage
@@ -21,7 +21,6 @@ from kstore.cluster.zk.znodes import HANDOVER, LOG_DIR_EVENT_PREFIX, log_dir_eve
 from kstore.errors import NONE, CorruptMetadataError, KafkaStorageError, SessionLostError, StaleControllerEpochError
 from kstore.model import TopicPartition
 from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest
-from kstore.replica.fetcher import Fetcher
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
 from kstore.server.replication.full_disks import HANDOVER_LINE, FullDisks
 
@@ -38,13 +37,11 @@ MAX_TURN_MS = 3000
 
 
 class FullDiskHandover:
-    def __init__(
-        self, context: "CoreContext", broker: ClusterBroker, session: ZkSession, fetchers: Iterable[Fetcher]
-    ) -> None:
+    def __init__(self, context: "CoreContext", broker: ClusterBroker, session: ZkSession) -> None:
         self._context = context
         self._broker = broker
         self._session = session
-        self._full_disks = FullDisks(context, broker, fetchers)
+        self._full_disks = FullDisks(context, broker)
         self._turns = TurnQueue(session, HANDOVER, max_turn_ms=MAX_TURN_MS)
         self._is_running = False
         self._is_stopped = False
@@ -69,6 +66,7 @@ class FullDiskHandover:
     def stop(self) -> None:
         """Ends the reports, because the broker shuts down and the controller stops its replicas."""
         self._is_stopped = True
+        self._full_disks.close()
 
     def error_for(
         self, key: TopicPartition, state: LeaderAndIsrRequest.LeaderAndIsrPartitionState, error_code: int
