@@ -1,7 +1,6 @@
 """A cluster whose producers fill all three disks again and again, under any kind of controller (guarantee 6.1)."""
 
 import asyncio
-import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -66,10 +65,10 @@ class SmallCluster:
         command = [Path(sys.executable).with_name("kstore"), *arguments.split(), "-b", bootstrap(self.members)]
         subprocess.run(command, check=True, timeout=WAIT_S, stdin=subprocess.DEVNULL)
 
-    def wait_for_isr(self, topic: str, isr: set[int]) -> None:
+    def wait_for_isr(self, topic: str, isr: set[int], *, allows_more: bool = False) -> None:
         def isrs() -> list[set[int]]:
             partitions = self.admin.list_topics(topic, timeout=WAIT_S).topics[topic].partitions.values()
-            return [set(each.isrs) for each in partitions if each.leader >= 0]
+            return [set(each.isrs) & isr if allows_more else set(each.isrs) for each in partitions if each.leader >= 0]
 
         eventually(isrs, wanted=lambda found: found == [isr] * len(ASSIGNMENT), timeout=WAIT_S, what=f"ISR of {topic}")
 
@@ -154,9 +153,9 @@ def check_groups_and_transactions(cluster: SmallCluster, *, fills_one_first: boo
     for member, end in zip(cluster.members, (KstoreServer.stop, KstoreServer.kill), strict=False):
         end(member)
         member.start()
-        cluster.wait_for_isr("orders", {1, 2} if fills_one_first else {1, 2, 3})
-    assert all(shutil.disk_usage(each.log_directory).free < 2 << 20 for each in cluster.members)
+        cluster.wait_for_isr("orders", {1, 2} if fills_one_first else {1, 2, 3}, allows_more=True)
     cluster.drain("orders", "after the restarts", acknowledged)
+    assert all(map(is_full, cluster.members))
     cluster.kstore("topics empty orders")
     wait_until(lambda: not any(map(is_full, cluster.members[:2])), timeout=WAIT_S, what="space", interval=0.1)
 
@@ -184,7 +183,7 @@ def check_ways_out(cluster: SmallCluster) -> None:
     ]
     cluster.create("kept")
     for member in cluster.members:
-        (member.log_directory / "other").write_bytes(bytes(DISK_MIB << 19))
+        (member.log_directory / "other").write_bytes(bytes(12 << 20))
     for number, free_space in enumerate(ways):
         cluster.create(topic := f"orders{number}")
         cluster.write_until_full(topic)

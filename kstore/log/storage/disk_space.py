@@ -111,16 +111,16 @@ class DiskSpace(DiskSpaceCore):
     def has_room(self, size: int, *, is_from_producers: bool) -> bool:
         """True if a full disk can take an append. The records of producers leave a part to the coordinators."""
         kept = self._wanted * 3 // 4 if is_from_producers else self._wanted // 2
-        room = max(0, self._reserved() - kept)
+        room = self._reserved() - kept
         # More than the margin is only free on a full disk if a quota keeps us from using it.
         if (last := self.last_size) is not None and last.available < last.margin and not self.loans:
-            room += last.available
+            room = max(room, last.available)
         return size + APPEND_EXTRA_BYTES <= room
 
     def loan_for_append(self, size: int) -> AbstractContextManager[None]:
         """Lends the space for an append that consumers wait for, as long as half of the reserve is left."""
-        spare = self._reserved() - self._wanted // 2
-        return self.loan(min(size + APPEND_EXTRA_BYTES, spare) if spare >= APPEND_EXTRA_BYTES else 0)
+        # After its batch, the append may have to create a file.
+        return self.loan(size + SMALL_LOAN_BYTES if self.can_spare(size + APPEND_EXTRA_BYTES) else 0)
 
     def confirm_margin(self) -> bool:
         """True if the margin is free right now. Otherwise the disk counts as full from the next measurement on, as
