@@ -4,6 +4,8 @@ The other replica may be stale, even with a later leader epoch. So this log give
 one's high watermark, and otherwise only grows.
 """
 
+from contextlib import nullcontext
+
 from kstore._native.checks.sound_part import sound_part
 from kstore.errors import KafkaError
 from kstore.log.partition.leader_epoch import EpochEndOffset
@@ -13,28 +15,36 @@ from kstore.replica.truncation import truncation_offset
 
 
 def complete_log(partition: Partition, result: "FetchResponse.PartitionData", now_ms: int) -> bool:
-    """Applies the answer to `peer_questions.tail_of`, and returns true if the log has changed.
+    """Applies the answer to `peer_questions.tail_of`, and returns true if the log end has changed.
 
     Raises KafkaError, and DiskWaitError if the call has to be repeated after a sync.
     """
     log, end_offset = partition.log, partition.log.log_end_offset
     if result.records:
-        _append(partition, result, now_ms)
-    elif not lacks_committed_records(partition, result):
-        return False
-    elif (other_end := _diverging_end(result)) is not None:
-        partition.truncate_to_diverging(other_end, now_ms=now_ms, wait=False)
-    elif result.log_start_offset > end_offset:
-        log.begin_again(result.log_start_offset, now_ms=now_ms, wait=False)
+        with log.log_dir.space.loan_for_append(len(result.records)) if log.log_dir.space.is_short else nullcontext():
+            _append(partition, result, now_ms)
+    elif lacks_committed_records(partition, result):
+        if (other_end := _diverging_end(result)) is not None:
+            partition.truncate_to_diverging(other_end, now_ms=now_ms, wait=False)
+        elif result.log_start_offset > end_offset:
+            log.begin_again(result.log_start_offset, now_ms=now_ms, wait=False)
+    # Records that the other replica has deleted must not return.
+    if log.log_start_offset < result.log_start_offset <= _common_end(partition, result):
+        log.update_high_watermark(max(log.high_watermark, result.log_start_offset))
+        log.maybe_increment_log_start_offset(result.log_start_offset)
     return log.log_end_offset != end_offset
 
 
 def lacks_committed_records(partition: Partition, result: "FetchResponse.PartitionData") -> bool:
     """True if the high watermark of the other replica lies above the records that both logs have."""
-    log, common_end = partition.log, partition.log.log_end_offset
-    if (other_end := _diverging_end(result)) is not None:
-        common_end = truncation_offset(other_end, log.epoch_end_offset(other_end.epoch), common_end)
-    return result.high_watermark > common_end
+    return result.high_watermark > _common_end(partition, result)
+
+
+def _common_end(partition: Partition, result: "FetchResponse.PartitionData") -> int:
+    log, other_end = partition.log, _diverging_end(result)
+    if other_end is None:
+        return log.log_end_offset
+    return truncation_offset(other_end, log.epoch_end_offset(other_end.epoch), log.log_end_offset)
 
 
 def _diverging_end(result: "FetchResponse.PartitionData") -> EpochEndOffset | None:
@@ -51,7 +61,3 @@ def _append(partition: Partition, result: "FetchResponse.PartitionData", now_ms:
         if not partition.restart_log_for(error, result.log_start_offset, now_ms):
             raise
         log.append_as_follower(records, size=size, leader_epoch=epoch, now_ms=now_ms, wait=False)
-    # The first batch may begin with deleted records (rule log-start-inside-batch).
-    log.update_high_watermark(max(log.high_watermark, result.high_watermark))
-    if log.log_start_offset < result.log_start_offset <= log.high_watermark:
-        log.maybe_increment_log_start_offset(result.log_start_offset)

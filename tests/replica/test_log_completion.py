@@ -63,3 +63,11 @@ def test_records_that_contradict_committed_ones_are_replaced(tmp_path, epochs):
     own, other = replica(tmp_path, 1, epochs), replica(tmp_path, 2, (0, 3, 3, 3), high_watermark=2)
     complete(own, other)
     assert own.content() == other.content()
+
+
+@pytest.mark.parametrize("epochs", [(0, 0, 0), (0, 0, 0, 0, 0)], ids=["same end", "longer"])
+def test_records_that_the_other_replica_has_deleted_do_not_return(tmp_path, epochs):
+    own, other = replica(tmp_path, 1, epochs), replica(tmp_path, 2, (0, 0, 0), high_watermark=3)
+    other.log.maybe_increment_log_start_offset(2)
+    complete(own, other)
+    assert (own.log.log_start_offset, own.log.log_end_offset) == (2, len(epochs))

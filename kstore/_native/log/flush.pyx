@@ -139,8 +139,8 @@ def begin_flush(LogCore log not None, Scope scope=Scope.EVERYTHING):
         job.snapshots = state.snapshots.unsynced
         job.names += state.snapshots.take_unsynced()
         durability.on_names_changed()
-    if is_awaited and log.log_dir.is_in_cluster:
-        job.note = durability.flush_note.begin_raising(log.directory, end_offset)
+    if log.flush_messages == 1 and not closing and log.log_dir.is_in_cluster:
+        job.note = durability.flush_note.begin_raising(log.directory, end_offset, not log.log_dir.space.is_short)
     if durability.sealed:
         job.sealed, durability.sealed = durability.sealed, []
     if closing:

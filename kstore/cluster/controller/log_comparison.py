@@ -33,14 +33,13 @@ class LogEnd(NamedTuple):
     epoch: int
     offset: int
     earlier_ends: Mapping[int, int] = {}
+    start_offset: int = 0
 
     def extends(self, other: "LogEnd") -> bool:
         """True if this log has all records of the other one that are not deleted, and more (KIP-101)."""
         if self.epoch < 0 or other.epoch == NO_EPOCHS:
             return False
-        if other.epoch == NO_RECORDS:
-            return self.offset >= other.offset
-        continues = self.epoch == other.epoch or self.earlier_ends.get(other.epoch, -1) >= other.offset
+        continues = other.epoch in (self.epoch, NO_RECORDS) or self.earlier_ends.get(other.epoch, -1) >= other.offset
         return continues and self.offset > other.offset
 
 
@@ -105,11 +104,18 @@ class LogComparison:
         if not self._has_isr_member:
             return None
         partition = self._partition
-        leader, *others = sorted(self._ends, key=self._rank, reverse=True)
+        candidates = self._witnesses if self.has_enough_witnesses else self._ends
+        leader, *others = sorted(candidates, key=self._rank, reverse=True)
         for other in others:
-            if self._ends[other].extends(self._ends[leader]):
+            if self._ends[other].extends(self._ends[leader]) or self._has_deleted_all_of(other, self._ends[leader]):
                 leader = other
         return partition._replace(leader=leader, leader_epoch=partition.leader_epoch + 1, isr=(leader,))
+
+    def _has_deleted_all_of(self, replica: int, other: LogEnd) -> bool:
+        """True if the log of a witness is empty, and starts where the other one ends or later."""
+        end = self._ends[replica]
+        is_later = end.offset > other.offset or (end.offset == other.offset and other.epoch != NO_RECORDS)
+        return replica in self._witnesses and end.epoch == NO_RECORDS and is_later
 
     def _rank(self, replica: int) -> tuple[int, ...]:
         """Returns a key that is higher for a log that is more likely to be complete. The first difference decides."""
@@ -117,11 +123,13 @@ class LogComparison:
         is_member = replica in partition.isr
         return (
             replica in self._witnesses,
+            # Removed segments may have left an empty log at any offset.
             end.epoch >= 0 or (is_member and end.epoch == NO_EPOCHS),
             0 if is_restored(partition) else isr_recency(partition, replica),  # A backup has an outdated ISR.
             is_member and end.epoch == NO_EPOCHS,
             end.epoch,
             end.offset,
+            end.start_offset,
             is_member,
             -partition.replicas.index(replica),
         )

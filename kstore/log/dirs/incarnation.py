@@ -39,6 +39,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from kstore.log.dirs.lineage import continue_lineage
+from kstore.log.dirs.log_dirs import end_incarnation
 from kstore.log.dirs.meta_properties import parse_properties
 from kstore.log.dirs.stamp import NO_STAMP, begin_stamps, registration_id
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, INCARNATION_FILE, META_PROPERTIES
@@ -187,9 +188,15 @@ class Incarnation:
 
     def confirm_comparison(self) -> None:
         """Stores that no log awaits its comparison any more, unless a failure has ended the incarnation."""
-        if all(each.failure is None and os.path.exists(f"{each.path}/{INCARNATION_FILE}") for each in self._log_dirs):
-            for log_dir in self._log_dirs:
-                self._write(log_dir, self._confirmed)
+        had_lost_batches = [each.has_lost_batches for each in self._log_dirs]
+        if not all(os.path.exists(f"{each.path}/{INCARNATION_FILE}") for each in self._log_dirs):
+            return
+        for log_dir in self._log_dirs:
+            self._write(log_dir, self._confirmed)
+        # Another thread may have found a failure during the writes.
+        has_failed_dir = any(each.failure is not None for each in self._log_dirs)
+        if has_failed_dir or had_lost_batches != [each.has_lost_batches for each in self._log_dirs]:
+            end_incarnation(self._log_dirs)
 
     def _read(self, log_dir: LogDir, *, has_marker: bool) -> Proof:
         """Raises OSError."""

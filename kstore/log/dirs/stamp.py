@@ -72,14 +72,14 @@ def begin_stamps(log_dirs: Sequence[LogDir], known: int) -> int:
 
 def write_stamp(log_dir: LogDir, stamp: int) -> None:
     """May run in any thread. Raises OSError."""
-    replace_file(_path_in(log_dir), b"%d\n" % stamp)
+    with log_dir.space.loan():
+        replace_file(_path_in(log_dir), b"%d\n" % stamp)
 
 
 def _write_or_remove(log_dir: LogDir, stamp: int) -> bool:
     """False on a full disk, on which a broker must start, so that retention can free space. Raises OSError."""
     try:
-        with log_dir.space.loan():
-            write_stamp(log_dir, stamp)
+        write_stamp(log_dir, stamp)
     except OSError as error:
         if error.errno not in TRANSIENT_ERRNOS:
             raise

@@ -32,20 +32,20 @@ class FlushNote:
         # The number of truncations that have begun.
         self._truncations = 0
 
-    def begin_raising(self, directory: Directory, flushed_offset: int) -> Callable[[], None]:
+    def begin_raising(self, directory: Directory, flushed_offset: int, may_create: bool) -> Callable[[], None]:
         """Returns the step that writes the note after a flush, unless a truncation has begun by then."""
-        return partial(self._raise, directory, flushed_offset, self._truncations)
+        return partial(self._raise, directory, flushed_offset, self._truncations, may_create)
 
     def begin_lowering(self, directory: Directory, end_offset: int) -> Lowering | None:
         """Returns the step that a truncation to `end_offset` has to wait for, if there is one."""
         self._truncations += 1
         return Lowering(partial(self._lower, directory, end_offset)) if end_offset < self._offset else None
 
-    def _raise(self, directory: Directory, flushed_offset: int, truncations: int) -> None:
+    def _raise(self, directory: Directory, flushed_offset: int, truncations: int, may_create: bool) -> None:
         # The offset rises first, so a truncation either sees it or is seen here.
         self._offset = max(self._offset, flushed_offset)
         if truncations == self._truncations:
-            FlushNotes().note(directory, flushed_offset, create=True)
+            FlushNotes().note(directory, flushed_offset, create=may_create)
 
     def _lower(self, directory: Directory, end_offset: int) -> None:
         lower_flushed_offset(directory.path, end_offset)

@@ -270,12 +270,12 @@ class TailReads:
         self._context = context
 
     def redirect(self, wanted: FetchPartition) -> FetchResult | None:
-        """Returns a result with only the offsets of this log, if the other one ends below its start."""
+        """Returns a result with only the offsets of this log, if it is empty or the other one ends below its start."""
         partition = self._context.replicas.partitions.get((wanted.topic or "", wanted.partition))
         if partition is None or wanted.topic_id != partition.log.topic_id:
             return None
         log = partition.log
-        if wanted.fetch_offset >= log.log_start_offset:
+        if log.log_start_offset <= wanted.fetch_offset and log.log_start_offset < log.log_end_offset:
             return None
         partition.check_epoch(wanted.current_leader_epoch)
         return FetchResult(wanted.partition, NONE, log.high_watermark, log.last_stable_offset, log.log_start_offset)

@@ -121,8 +121,11 @@ def test_kafka_brokers_are_not_waited_for():
         # The logs have diverged, so both have all committed records.
         ({1: (3, 120), 2: (4, 60)}, 2),
         ({1: (-1, 0), 2: (0, 10)}, 2),
-        # Removed segments may have left an empty log at any offset.
-        ({1: (-1, 500), 2: (0, 10)}, 2),
+        # Broker 2 has deleted records that the snapshot of broker 1 still has.
+        ({1: (0, 10), 2: (-1, 500)}, 2),
+        ({1: (0, 500), 2: (-1, 500)}, 2),
+        ({1: (0, 500), 2: (0, 500, {}, 400)}, 2),
+        ({1: (0, 501), 2: (-1, 500)}, 1),
         # Epoch 5 had no leader, so a log end in it says nothing.
         ({1: END, 2: (5, 120)}, 1),
         # Records without epochs cannot be compared.
@@ -161,8 +164,13 @@ def test_replica_outside_the_isr_leads_only_if_it_continues_the_log(other, leade
     assert leader_of(WITHOUT_HISTORY, {1: (2, 6), 2: other}) == leader
 
 
-def test_stale_replica_brings_no_deleted_records_back():
-    assert leader_of(SHRUNK, {1: (-1, 500), 2: (-1, 500), 3: (0, 10)}) == 1
+@pytest.mark.parametrize("stale_end", [10, 500, 600])
+def test_stale_replica_brings_no_deleted_records_back(stale_end):
+    assert leader_of(SHRUNK, {1: (-1, 500), 2: (-1, 500), 3: (0, stale_end)}) == 1
+
+
+def test_log_whose_segments_were_removed_loses_at_any_offset():
+    assert leader_of(SHRUNK, {1: (-1, 500), 2: (0, 490), 3: (0, 10)}, lossy=[1]) == 2
 
 
 def test_restored_zookeeper_waits_for_all_and_trusts_no_isr():

@@ -186,7 +186,7 @@ class ClusterMember:
         keep_lost_replicas_offline(logs, lost, assignments, self.image)
         claim = judge_data(self.incarnation, logs, lost)
         self._incarnation_id = claim.incarnation
-        await self._register()
+        await self._register(has_rebooted=any(each.may_have_lost_pages for each in logs.dirs))
         self.incarnation.confirm(claim, NO_EPOCH)
         logs.write_owner(self._context.cluster_id, logs.node_id, version=0)
         logs.set_aside_strays()
@@ -212,7 +212,7 @@ class ClusterMember:
         await self.config_listener.update()
         await self.controller.check()
 
-    async def _register(self) -> None:
+    async def _register(self, *, has_rebooted: bool = False) -> None:
         endpoints = [
             BrokerEndpoint(each.listener, each.host, each.port, self._config.protocols[each.listener])
             for each in self._context.advertised.values()
@@ -221,8 +221,6 @@ class ClusterMember:
         # after a reboot, stays until its session expires.
         loop = self._context.loop
         deadline = loop.time() + 2 * self._config.zookeeper_session_timeout_ms / 1000
-        log_dirs = self._context.replicas.logs.dirs
-        has_rebooted = self.broker_epoch < 0 and any(each.may_have_lost_pages for each in log_dirs)
         while True:
             if has_rebooted:
                 await outlast_dead_brokers(self._context, self.cluster_znodes)

@@ -22,14 +22,16 @@ log = logging.getLogger(__name__)
 
 CONNECT_TIMEOUT_S = 1
 RETRY_S = 0.25
+# ZooKeeper expires a session up to one tick late. A registration that lasts longer belongs to a broker that is alive.
+PATIENCE_IN_TIMEOUTS = 1.25
 
 
 async def outlast_dead_brokers(context: "CoreContext", znodes: ClusterZnodes) -> None:
-    """Waits while other brokers are registered and none of them responds, for at most two session timeouts.
+    """Waits while other brokers are registered and none of them responds, for about one session timeout.
 
     Raises SessionLostError.
     """
-    deadline_s = context.loop.time() + 2 * context.config.zookeeper_session_timeout_ms / 1000
+    deadline_s = context.loop.time() + PATIENCE_IN_TIMEOUTS * context.config.zookeeper_session_timeout_ms / 1000
     logged: list[int] = []
     while context.loop.time() < deadline_s:
         others = {id: broker for id, broker in (await znodes.brokers()).items() if id != context.node_id}

@@ -164,7 +164,8 @@ async def find_log_ends(
             if part.error_code == OffsetOutOfRangeError.code:
                 searches[key].on_too_late()
             elif part.error_code == NONE and part.diverging_epoch.epoch >= 0:
-                searches[key].on_found(LogEnd(part.diverging_epoch.epoch, part.diverging_epoch.end_offset))
+                end, start_offset = part.diverging_epoch, max(0, part.log_start_offset)
+                searches[key].on_found(LogEnd(end.epoch, end.end_offset, start_offset=start_offset))
             else:
                 continue
             answered.add(key)
