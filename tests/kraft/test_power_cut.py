@@ -4,12 +4,14 @@ import shutil
 import signal
 
 import pytest
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import OffsetSpec
 
 import kstore
 from kstore.errors import NotLeaderOrFollowerError
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest
 from tests.fix_broker import Client, batch, produce_request
-from tests.kraft.kraft_brokers import errors_of, kstore_member, running
+from tests.kraft.kraft_brokers import admin_of, errors_of, kstore_member, running
 from tests.zk.zk_brokers import Ledger, create_topic, wait_for_isr, wait_for_leader
 
 pytestmark = [pytest.mark.kafka, pytest.mark.extended]
@@ -62,7 +64,10 @@ class Story:
         self.write(5)
         wanted = {offset: value for offset, value in self.acknowledged.items() if offset >= first_offset}
         with kstore.Log.open(self.restored.partition_directory("t"), readonly=True) as log:
-            assert {record.offset: record.value for record in log.read(log.start_offset)} == wanted
+            assert {record.offset: record.value for record in log.read(first_offset)} == wanted
+        asked = {TopicPartition("t", 0): OffsetSpec.earliest()}
+        admin = admin_of(self.restored)
+        assert [each.result(60).offset for each in admin.list_offsets(asked).values()] == [first_offset]
 
 
 @pytest.fixture
