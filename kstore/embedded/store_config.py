@@ -2,7 +2,7 @@
 
 A store never removes a record because of such a default. It leaves retention and compaction to the broker, unless the
 topic itself has a `cleanup.policy`, because the broker's file may name any policy, and a store cannot read that file.
-The store then rolls, compacts and drops tombstones no earlier than with Kafka's own defaults.
+The store then rolls, compacts and drops tombstones no earlier than without those stored defaults.
 """
 
 from typing import cast
@@ -32,7 +32,8 @@ def own_config(directory: str, *, durable: bool = False) -> ServerConfig:
     `durable` sets only the default of `flush.messages`, which a topic or a stored default replaces.
     """
     flushes = ["log.flush.interval.messages=1"] if durable else []
-    return config_of(directory, [KAFKAS_DEFAULTS, "log.cleanup.policy=", "log.retention.ms=-1", *flushes])
+    config = config_of(directory, [KAFKAS_DEFAULTS, "log.cleanup.policy=", "log.retention.ms=-1", *flushes])
+    return config.with_strict_limits()
 
 
 def with_broker_defaults(own: ServerConfig, image: ClusterImage, node_id: int) -> ServerConfig:
@@ -54,5 +55,6 @@ def with_broker_defaults(own: ServerConfig, image: ClusterImage, node_id: int) -
     }
     for name in KEEP_MORE_IF_HIGHER:
         highest = max(cast("float", each.topic_defaults[name]) for each in (own, config))
-        keeping[BROKER_SYNONYMS[name][0][0]] = str(highest)
+        if highest != config.topic_defaults[name]:  # A key that is set here would end the scaling of segments.
+            keeping[BROKER_SYNONYMS[name][0][0]] = str(highest)
     return config.with_dynamic(config.cluster, config.broker | keeping)

@@ -60,8 +60,9 @@ def test_readers_of_deleted_logs_are_forgotten(tmp_path):
 @pytest.mark.parametrize(
     ("options", "named"),
     [
-        ({"retention_bytes": 2_000_000}, "Set segment_bytes"),
-        ({"retention_ms": 3_600_000, "shared": True}, "Set segment_ms"),
+        ({"retention_bytes": 2_000_000, "segment_bytes": 2**30}, "Leave segment_bytes out"),
+        ({"retention_ms": 3_600_000, "segment_ms": 86_400_000, "shared": True}, "Leave segment_ms out"),
+        ({"retention_bytes": 1000, "retention_ms": 1000}, None),
         ({"retention_bytes": 2_000_000, "segment_bytes": 500_000}, None),
         ({"retention_bytes": 2_000_000, "cleanup_policy": "compact"}, None),
         ({"retention_ms": 7 * 86_400_000}, None),
@@ -75,8 +76,8 @@ def test_limit_far_below_its_segment_option_gets_a_warning(tmp_path, caplog, opt
 
 def test_store_warns_of_such_a_limit_too(caplog):
     with kstore.LogStore.open(":memory:", background=False) as store:
-        store.create("orders", retention_bytes=1000)
-        store.configure("orders", segment_bytes=1000, retention_ms=1000)
+        store.create("orders", retention_bytes=1000, segment_bytes=1_000_000)
+        store.configure("orders", segment_bytes=1000, retention_ms=1000, segment_ms=1_000_000)
     assert [line.split()[2] for line in caplog.messages] == ["retention_bytes=1000", "retention_ms=1000"]
 
 

@@ -150,6 +150,18 @@ def test_records_of_a_busy_log_do_not_outlive_the_age_limit(broker):
     assert 5000 * (log.log_end_offset - log.log_start_offset) > MINUTE
 
 
+def test_retention_leaves_no_file_of_an_old_segment_open(broker):
+    broker.start(ONE_DAY)
+    for _ in range(10):
+        broker.write_in_own_segment()
+    log = broker.start(ONE_DAY)
+    log.delete_old_segments(NOW)
+    opened = [
+        each.resolve().name for each in Path("/proc/self/fd").iterdir() if broker.directory in each.resolve().parents
+    ]
+    assert [name for name in opened if name.endswith(".log")] == [log.segments.active.file_names()[0]]
+
+
 def test_backfill_of_expired_records_does_not_roll_for_each_batch(make_log):
     log = make_log(retention_ms=MINUTE, has_strict_limits=True)
     write(log, [(b"k", b"v")], timestamp=NOW - YEAR)
@@ -168,6 +180,16 @@ def test_limit_of_the_library_takes_effect(tmp_path, shared, caplog):
         log.tend()
         assert 15 < log.end_offset - log.start_offset < 30
     assert not caplog.messages
+
+
+def test_limit_of_a_store_takes_effect(tmp_path):
+    with kstore.LogStore.open(tmp_path, background=False, durable=False) as store:
+        store.create("orders", retention_bytes=10 * KIB)
+        log = store.log("orders")
+        for _ in range(100):
+            log.append(bytes(500))
+        store.tend()
+        assert 15 < log.end_offset - log.start_offset < 30
 
 
 def test_compaction_does_not_merge_segments_beyond_the_limits(tmp_path):
@@ -195,6 +217,15 @@ def test_future_segment_goes_with_the_next_one_even_after_restarts(broker):
     log = broker.start(ONE_DAY)
     broker.wait(9 * HOUR)
     assert log.log_start_offset == log.log_end_offset
+
+
+@pytest.mark.parametrize("fields", [{"retention_ms": YEAR}, {"segment_ms": 7 * DAY, "is_segment_ms_set": True}])
+def test_segment_that_begins_with_a_future_timestamp_ends_in_time(broker, fields):
+    log = broker.start(ONE_DAY._replace(**fields))
+    broker.write(timestamp=MICROSECONDS)
+    broker.wait(8 * DAY)
+    broker.write()
+    assert log.segments.active.base_offset == 1
 
 
 def test_future_segment_at_the_end_goes_when_it_was_seen_for_the_retention(broker):

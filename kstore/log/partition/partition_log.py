@@ -39,7 +39,7 @@ from kstore.log.partition.loading import load, write_partial
 from kstore.log.partition.log_state import LogState
 from kstore.log.partition.retention import SegmentFacts, deletable_segments, future_segments, next_expiry_ms
 from kstore.log.producers.producer_replay import rebuild_producer_state, take_snapshot
-from kstore.log.segment.segment import Segment, create_segment
+from kstore.log.segment.segment import NOT_LOADED, Segment, create_segment
 from kstore.log.segment.segment_reader import TimestampAndOffset
 from kstore.log.segment.swaps import withdraw_swaps
 from kstore.log.storage.cleaner_notes import NO_NOTES, CleanerNotes, write_notes
@@ -443,7 +443,7 @@ class PartitionLog(LogState):
         ends = [segment.base_offset for segment in segments[1:]] + [self.log_end_offset]
         try:
             return [
-                SegmentFacts(s.base_offset, end, s.size, s.largest_timestamp(wait=wait) if with_times else now_ms)
+                SegmentFacts(s.base_offset, end, s.size, self._timestamp_of(s, end, wait) if with_times else now_ms)
                 for s, end in zip(segments, ends, strict=True)
             ]
         except NotCachedError as error:
@@ -451,6 +451,14 @@ class PartitionLog(LogState):
             raise
         except OSError as error:
             raise self.log_dir.io_error(f"looking for old segments of {self.topic_partition}", error) from error
+
+    def _timestamp_of(self, segment: Segment, end_offset: int, wait: bool) -> int:
+        """Closes the files that it has to open, because a broker may have more segments than descriptors."""
+        is_known = segment.max_timestamp != NOT_LOADED and segment.is_time_confirmed is not None
+        timestamp = segment.largest_timestamp(wait=wait)
+        if not is_known and segment is not self._active:
+            segment.release_descriptors(is_durable=end_offset <= self.recovery_point)
+        return timestamp
 
     def delete_old_segments(self, now_ms: int, *, wait: bool = True) -> int:
         """Deletes segments beyond the retention limits, and returns how many.

@@ -29,7 +29,7 @@ MIN_TIERED_AGE_MS = 300_000
 class RollLimits(NamedTuple):
     max_bytes: int
     max_age_ms: int
-    # Set if `max_age_ms` follows the retention. Expired records then share a segment up to `max_expired_age_ms`.
+    # Set for a retention by time with strict limits. Expired records then share a segment up to `max_expired_age_ms`.
     retention_ms: int = -1
     max_expired_age_ms: int = 0
 
@@ -45,10 +45,12 @@ def roll_limits(config: LogConfig, key: TopicPartition, sealed_sizes: Iterable[i
     percent = 100 - crc32(str(key).encode()) % 26
     if not config.is_segment_bytes_set and (size := _wanted_bytes(config, sealed_sizes)) < limits.max_bytes:
         limits = limits._replace(max_bytes=size * percent // 100)
-    if not config.is_segment_ms_set and (retention_ms := config.max_local_age_ms) >= 0:
-        age_ms = max(retention_ms // PARTS, MIN_TIERED_AGE_MS if config.remote_storage_enable else MIN_AGE_MS)
-        if age_ms < limits.max_age_ms:
-            limits = RollLimits(limits.max_bytes, age_ms * percent // 100, retention_ms, limits.max_age_ms)
+    if (retention_ms := config.max_local_age_ms) < 0:
+        return limits
+    limits = limits._replace(retention_ms=retention_ms, max_expired_age_ms=limits.max_age_ms)
+    age_ms = max(retention_ms // PARTS, MIN_TIERED_AGE_MS if config.remote_storage_enable else MIN_AGE_MS)
+    if not config.is_segment_ms_set and age_ms < limits.max_age_ms:
+        limits = limits._replace(max_age_ms=age_ms * percent // 100)
     return limits
 
 

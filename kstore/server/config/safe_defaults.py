@@ -140,4 +140,4 @@ def with_topic_defaults(config: LogConfig, own_keys: Container[str], defaults: d
     if (size := defaults.get("max.decompressed.message.bytes")) and "max.decompressed.message.bytes" not in own_keys:
         highest = int(SAFE_DEFAULTS["max.decompressed.message.bytes"].kafkas_value)
         config = config._replace(max_decompressed_message_bytes=min(max(int(size), config.max_message_bytes), highest))
-    return config.with_strict_limits(own_keys) if SEGMENT_LIMITS in defaults else config
+    return config.with_strict_limits(own_keys) if config.has_strict_limits else config

@@ -41,7 +41,14 @@ from kstore.server.config.endpoints import Endpoint, parse_endpoints, parse_ip_o
 from kstore.server.config.mistakes.protections import missing_protections
 from kstore.server.config.mistakes.values import mistakes_in
 from kstore.server.config.properties_file import Property, parse_overrides, read_properties
-from kstore.server.config.safe_defaults import KRAFT, STANDALONE, ZOOKEEPER, safe_defaults_of, with_topic_defaults
+from kstore.server.config.safe_defaults import (
+    KRAFT,
+    SEGMENT_LIMITS,
+    STANDALONE,
+    ZOOKEEPER,
+    safe_defaults_of,
+    with_topic_defaults,
+)
 
 if TYPE_CHECKING:
     from kstore.server.config.remote_store import RemoteStoreConfig
@@ -303,6 +310,11 @@ class ServerConfig:
     def with_dynamic(self, cluster: Mapping[str, str], broker: Mapping[str, str]) -> "ServerConfig":
         """This configuration under the dynamic values of the cluster and of this broker."""
         return ServerConfig(self.properties, defaults=self.defaults, cluster=cluster, broker=broker)
+
+    def with_strict_limits(self) -> "ServerConfig":
+        """This configuration with the safe default for segments, even if it has Kafka's defaults otherwise."""
+        defaults = {**self.defaults, SEGMENT_LIMITS: ""}
+        return ServerConfig(self.properties, defaults=defaults, cluster=self.cluster, broker=self.broker)
 
     def with_node_id(self, node_id: int) -> "ServerConfig":
         """The configuration with the node id of the log directories, if no other is configured."""
@@ -604,7 +616,7 @@ class ServerConfig:
         }
         if "min.insync.replicas" in self.safe_defaults:
             applied = applied._replace(min_insync_replicas=MIN_ISR_BY_REPLICAS)
-        if applied.has_strict_limits:
+        if SEGMENT_LIMITS in self.safe_defaults or SEGMENT_LIMITS in self.defaults:
             set_keys = [name for name, keys in BROKER_SYNONYMS.items() if any(self.is_set(key) for key, _ in keys)]
             applied = applied.with_strict_limits(set_keys)
         self.default_log_config = applied

@@ -184,7 +184,7 @@ def test_zeros_in_a_value_or_an_offset_do_not_excuse_a_damaged_offset(top, caplo
 
 
 @pytest.mark.parametrize("harm", [slice(1024, 1536), slice(1510, PIECE_BYTES)], ids=["one sector", "to the end"])
-def test_zeros_in_records_that_were_flushed_after_the_checkpoint_are_reported(top, opened, caplog, capfd, harm):
+def test_zeros_in_records_that_were_flushed_after_the_checkpoint_are_reported(top, opened, capfd, harm):
     fill_flushed(log := opened(top / "running"), 40)
     content = bytearray(first_segment(log).read_bytes())
     content[harm] = bytes(harm.stop - harm.start)
@@ -193,10 +193,5 @@ def test_zeros_in_records_that_were_flushed_after_the_checkpoint_are_reported(to
     with pytest.raises(kstore.BackupError, match="is damaged"):
         kstore.backup(path, top / "backup")
     assert "no sound copy" in Kstore(capfd)("log", "repair", path).out
-    if not (path / "meta.properties").exists():
-        with pytest.raises(kstore.KafkaStorageError, match="records are lost"):
-            opened(path)
-        return
-    opened(path)  # A store takes the copied directory for a restored one.
-    assert "although they had been flushed" in "".join(errors(caplog))
-    assert len(list(path.rglob("*.damaged"))) == 1
+    with pytest.raises(kstore.KafkaStorageError, match="records are lost"):
+        opened(path)

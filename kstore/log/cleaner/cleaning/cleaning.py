@@ -20,6 +20,7 @@ from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.cleaner.steps import CleaningStats, Slices
 from kstore.log.file_table import REMOVED_TOMBSTONE_FILE
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.segment.roll_limits import roll_limits
 from kstore.log.segment.transaction_index import LAST_OFFSET, AbortedTxn
 from kstore.log.storage.directory import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, file_name
 from kstore.model import LONG_MAX
@@ -37,9 +38,9 @@ class Cleaning:
         self._log = log
         self._directory = log.directory
         # Merged segments keep the limits of new ones, or they would hold up retention again.
-        limits = log.segments.active.roll_limits
-        age_ms = limits.max_age_ms if limits.retention_ms >= 0 else log.config.segment_ms
-        self._config = log.config._replace(segment_bytes=limits.max_bytes, segment_ms=age_ms)
+        without_lag = log.config._replace(max_compaction_lag_ms=LONG_MAX)
+        limits = roll_limits(without_lag, log.topic_partition, (segment.size for segment in log.segments))
+        self._config = log.config._replace(segment_bytes=limits.max_bytes, segment_ms=limits.max_age_ms)
         self.truncations = log.truncations
         self.task = task
         self.now_ms = now_ms
