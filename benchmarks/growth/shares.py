@@ -6,7 +6,7 @@ from typing import Any
 from benchmarks.growth.clients import GROUP, LEAVE_EPOCH, SESSION_MS, TOPIC, loaded_coordinator, restart_coordinator
 from benchmarks.growth.requests import ask_all, check, create_topics, partitions_of, wait_in_sync
 from benchmarks.growth.site import Scenario, Site, wait_for
-from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC
+from kstore.model import GROUPS_TOPIC, SHARE_GROUPS_TOPIC
 from tests.fix_broker import Client, batch
 from tests.server.access.requests import ask, build
 from tests.server.shares.share_clients import ACCEPT

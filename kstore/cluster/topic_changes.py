@@ -11,7 +11,7 @@ from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage, TopicImage
 from kstore.cluster.reassignment import NO_REPLICAS, is_reassigning, repeated_broker_words, unknown_broker_words
 from kstore.cluster.records import DIRECTORIES_FROM
 from kstore.cluster.replica_assignment import Rotation, assign_replicas, start_after
-from kstore.cluster.topic_names import INTERNAL_TOPICS, TakenNames, validate_topic_name
+from kstore.cluster.topic_names import TakenNames, validate_topic_name
 from kstore.errors import (
     InvalidPartitionsError,
     InvalidReplicaAssignmentError,
@@ -23,7 +23,7 @@ from kstore.errors import (
     TopicAlreadyExistsError,
 )
 from kstore.errors.kafka_words import worded
-from kstore.model import METADATA_TOPIC, TopicPartition, random_uuid
+from kstore.model import INTERNAL_TOPICS, METADATA_TOPIC, TopicPartition, random_uuid
 from kstore.protocol.messages.metadata_records import (
     ConfigRecord,
     PartitionChangeRecord,

@@ -4,16 +4,6 @@ from collections.abc import Collection
 
 from kstore.errors import InvalidTopicError
 from kstore.errors.kafka_words import worded
-from kstore.model import GROUPS_TOPIC, INTERNAL_TOPICS, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC
-
-__all__ = [
-    "GROUPS_TOPIC",
-    "INTERNAL_TOPICS",
-    "MAX_LENGTH",
-    "SHARE_GROUPS_TOPIC",
-    "TRANSACTIONS_TOPIC",
-    "validate_topic_name",
-]
 
 MAX_LENGTH = 249
 INVALID = "Topic name is invalid: "

@@ -19,7 +19,6 @@ from kstore._native.log.flush import Scope
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.other_directories import listed
 from kstore.cluster.standalone_election import claim
-from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC
 from kstore.coordinator.group.records import OffsetKey, offset_records, read_key, read_offset_value
 from kstore.coordinator.share_state import records as share_records
 from kstore.coordinator.share_state.state import ShareState
@@ -29,7 +28,7 @@ from kstore.embedded.truncating import Truncation
 from kstore.errors import CorruptRecordError, InvalidTxnStateError, KafkaStorageError, UnknownTopicOrPartitionError
 from kstore.log.partition.append import COORDINATOR
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.model import TopicPartition
+from kstore.model import GROUPS_TOPIC, SHARE_GROUPS_TOPIC, TopicPartition
 from kstore.protocol.schema import Message
 from kstore.replica.leader import NO_EPOCH
 from kstore.replica.manager import ReplicaManager

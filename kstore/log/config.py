@@ -83,6 +83,7 @@ class LogConfig(NamedTuple):
     has_strict_limits: bool = False
     is_segment_bytes_set: bool = False
     is_segment_ms_set: bool = False
+    is_timestamp_after_max_ms_set: bool = False
 
     @property
     def compact(self) -> bool:
@@ -173,4 +174,6 @@ class LogConfig(NamedTuple):
             has_strict_limits=True,
             is_segment_bytes_set=self.is_segment_bytes_set or "segment.bytes" in set_keys,
             is_segment_ms_set=self.is_segment_ms_set or "segment.ms" in set_keys,
+            is_timestamp_after_max_ms_set=self.is_timestamp_after_max_ms_set
+            or "message.timestamp.after.max.ms" in set_keys,
         )

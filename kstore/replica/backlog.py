@@ -1,6 +1,6 @@
 """The records that a follower on a full disk has to copy to be in sync (rule full-disk).
 
-The reserve is small, so a follower spends it only on a backlog that it can copy completely.
+The reserve is small, so a follower spends it only on backlogs that it can all copy completely.
 """
 
 from typing import NamedTuple
@@ -9,6 +9,10 @@ from kstore._native.batches.batch import iter_batches
 from kstore._native.codec.follower_fetch import FetchedPartition
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import INTERNAL_TOPICS
+from kstore.replica.partition import Partition
+
+# The most that a replica copies of producers' records to join an ISR that can commit without it.
+MAX_OPTIONAL_BYTES = 16 * 1024
 
 
 class Backlog(NamedTuple):
@@ -18,8 +22,10 @@ class Backlog(NamedTuple):
     size: int
     is_from_producers: bool
 
-    def fits(self, log: PartitionLog) -> bool:
-        return log.log_dir.space.has_room(self.size, is_from_producers=self.is_from_producers)
+    def fits(self, partition: Partition) -> bool:
+        if partition.is_optional_when_full and self.is_from_producers and self.size > MAX_OPTIONAL_BYTES:
+            return False
+        return partition.log.log_dir.space.has_room(self.size, is_from_producers=self.is_from_producers)
 
 
 def estimate_backlog(log: PartitionLog, data: FetchedPartition) -> Backlog:

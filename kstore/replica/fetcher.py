@@ -177,12 +177,16 @@ class Fetcher(FetcherCore):
     ) -> AbstractContextManager[object] | None:
         if not partition.is_needed_when_full:
             return None
+        key, space, size = partition.topic_partition, partition.log.log_dir.space, len(data.records)
+        space.promised.pop(key, None)
         backlog = estimate_backlog(partition.log, data)
-        if backlog.fits(partition.log):
-            return partition.log.log_dir.space.loan_for_append(len(data.records))
+        if backlog.fits(partition):
+            if backlog.size > size:
+                space.promised[key] = backlog.size - size
+            return space.loan_for_append(size)
         state.backlog = backlog
         line = "%s: the reserve of the full disk is too small to catch up, leader=%d missing_bytes=%d"
-        self._rarely.log("backlog", logging.WARNING, line, partition.topic_partition, self.leader_id, backlog.size)
+        self._rarely.log("backlog", logging.WARNING, line, key, self.leader_id, backlog.size)
         return None
 
     def on_full_disk(self, state: PartitionFetchState, monotonic_ms: int) -> None:
@@ -530,7 +534,7 @@ class Fetcher(FetcherCore):
                 continue
             try:
                 if self.stays_behind(partition, state) and not state.reports_start:
-                    if state.backlog is not None and state.backlog.fits(partition.log):
+                    if state.backlog is not None and state.backlog.fits(partition):
                         state.backlog = None
                     state.reports_start = start > partition.log.log_start_offset or 0 <= state.leader_start < start
                     state.leader_start = start

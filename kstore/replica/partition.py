@@ -65,6 +65,7 @@ class Partition(PartitionCore):
         "adding",
         "is_adding",
         "is_needed_when_full",
+        "is_optional_when_full",
         "leader_since_epoch",
         "may_be_elected",
         "replica_count",
@@ -91,6 +92,8 @@ class Partition(PartitionCore):
         self.unstamped_truncations = 0
         # True while this follower has to copy records although its disk is full (rule full-disk).
         self.is_needed_when_full = False
+        # True if it is needed only in case of another failure, because the ISR has its min ISR without it.
+        self.is_optional_when_full = False
 
     # --- roles ---
 

@@ -4,9 +4,9 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from kstore.cluster.topic_names import INTERNAL_TOPICS
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
+from kstore.model import INTERNAL_TOPICS
 
 FILLING_FROM = 0.75
 # Other programs may fill a shared disk. That is no matter of the broker while its logs could grow tenfold.

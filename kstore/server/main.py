@@ -143,7 +143,8 @@ def topic_with_size(text: str) -> "tuple[str, TopicSize]":
     """Raises argparse.ArgumentTypeError."""
     # Imported only with --create-topic, so that a mistyped option gets its error at once.
     from kstore.cluster.topic_changes import TopicSize
-    from kstore.cluster.topic_names import INTERNAL_TOPICS, validate_topic_name
+    from kstore.cluster.topic_names import validate_topic_name
+    from kstore.model import INTERNAL_TOPICS
 
     name, *counts = text.split(":")
     try:

@@ -9,11 +9,10 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from kstore.cluster.image import ClusterImage, PartitionImage, TopicImage
-from kstore.cluster.topic_names import TRANSACTIONS_TOPIC
 from kstore.embedded.process.closing import close_all
 from kstore.embedded.standalone import find_topic
 from kstore.errors import ClosedError, ConfigError, LeaderNotAvailableError, UnknownTopicOrPartitionError
-from kstore.model import NO_LEADER, TopicPartition
+from kstore.model import NO_LEADER, TRANSACTIONS_TOPIC, TopicPartition
 from kstore.replica.partition import Partition
 from kstore.testing.node import NewDispatcher, Node
 from kstore.testing.waiting import CLIENT_TIMEOUT_S, Value, poll, wait_for

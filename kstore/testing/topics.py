@@ -6,9 +6,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from kstore.cluster.topic_names import INTERNAL_TOPICS
 from kstore.errors import NotEnoughReplicasError, OffsetOutOfRangeError, TopicAlreadyExistsError
-from kstore.model import NO_LEADER, TopicPartition
+from kstore.model import INTERNAL_TOPICS, NO_LEADER, TopicPartition
 from kstore.testing.child.forwarding import Forwarding, forwarded
 from kstore.testing.waiting import CLIENT_TIMEOUT_S, in_thread, poll, wait_for
 

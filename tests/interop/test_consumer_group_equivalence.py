@@ -10,7 +10,7 @@ from contextlib import ExitStack
 import pytest
 
 from kstore._native.batches.batch import iter_batches
-from kstore.cluster.topic_names import GROUPS_TOPIC
+from kstore.model import GROUPS_TOPIC
 from kstore.protocol.messages.delete_groups import DeleteGroupsRequest
 from kstore.protocol.messages.describe_groups import DescribeGroupsRequest
 from kstore.protocol.messages.heartbeat import HeartbeatRequest

@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 
 from kstore.cluster.image import TOPIC_RESOURCE
-from kstore.cluster.topic_names import GROUPS_TOPIC
+from kstore.model import GROUPS_TOPIC
 from kstore.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from kstore.protocol.messages.join_group import JoinGroupRequest
 from kstore.protocol.messages.update_features import UpdateFeaturesRequest

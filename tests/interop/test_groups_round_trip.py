@@ -12,9 +12,9 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 import kstore
 from kstore._native.java_hash import partition_for
-from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.coordinator.group.classic.records import StoredGroup, group_record
 from kstore.coordinator.group.records import GroupKey, read_key
+from kstore.model import GROUPS_TOPIC
 from tests.fix_broker import LIKE_KAFKA
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore

@@ -228,6 +228,14 @@ def test_segment_that_begins_with_a_future_timestamp_ends_in_time(broker, fields
     assert log.segments.active.base_offset == 1
 
 
+def test_timestamps_in_microseconds_share_a_segment(broker):
+    log = broker.start(ONE_DAY)
+    for _ in range(10):
+        broker.write(timestamp=1000 * broker.now_ms)
+        broker.wait(MINUTE)
+    assert len(log.segments) == 1
+
+
 def test_future_segment_at_the_end_goes_when_it_was_seen_for_the_retention(broker):
     log = broker.start(ONE_DAY)
     for _ in range(2):
@@ -282,8 +290,10 @@ def test_segment_from_a_clock_that_was_ahead_goes_with_the_next_one(broker):
     assert log.log_start_offset == 2
 
 
-def test_timestamp_that_the_log_allows_counts(broker):
-    log = broker.start(ONE_DAY._replace(message_timestamp_after_max_ms=10 * DAY))
+@pytest.mark.parametrize("allowed_ms", [10 * DAY, 2**63 - 1])
+def test_timestamp_that_the_log_allows_counts(broker, allowed_ms):
+    config = ONE_DAY._replace(message_timestamp_after_max_ms=allowed_ms)
+    log = broker.start(config.with_strict_limits({"message.timestamp.after.max.ms"}))
     for timestamp in (NOW + 5 * DAY, NOW):
         broker.write_in_own_segment(timestamp)
     broker.wait(5 * DAY, steps=5)

@@ -5,6 +5,7 @@ import random
 import pytest
 
 from kstore.log.storage.disk_space import APPEND_EXTRA_BYTES, RESERVE_BYTES
+from kstore.replica.backlog import MAX_OPTIONAL_BYTES
 from tests.marks import amount
 from tests.sim.all_disks_full import Committer
 from tests.sim.flushing import FlushingWorld
@@ -94,16 +95,18 @@ def test_leader_with_space_refuses_producers_while_it_needs_a_full_follower() ->
     run(story)
 
 
-def test_backlog_that_the_reserve_cannot_take_is_not_copied() -> None:
+@pytest.mark.parametrize(("room", "backlog"), [(2000, 4000), (RESERVE_BYTES // 4, 2 * MAX_OPTIONAL_BYTES)])
+def test_backlog_is_not_copied_if_it_exceeds_the_reserve_or_is_large_and_optional(room: int, backlog: int) -> None:
     def story(cluster: Cluster) -> None:
-        cluster.disks.reserve_bytes = RESERVE_BYTES * 3 // 4 + APPEND_EXTRA_BYTES + 2000
+        cluster.disks.reserve_bytes = RESERVE_BYTES * 3 // 4 + APPEND_EXTRA_BYTES + room
         cluster.create(KEY, [2, 3, 4])
         cluster.produce()
         commit(cluster)
         fill(cluster, 4)
         cluster.until(lambda: cluster.isr == {2, 3})
         leader, behind = (cluster.broker(name).partition(KEY).log for name in ("b2", "b4"))
-        cluster.until(lambda: leader.size_in_bytes > behind.size_in_bytes + 4000)
+        while leader.size_in_bytes <= behind.size_in_bytes + backlog:
+            cluster.expect_writes()
         end_offset = behind.log_end_offset
         fill(cluster, 1, 2, 3)
         cluster.wait(FULL_FOR_S)

@@ -16,9 +16,8 @@ from typing import Any
 
 from kstore._native.batches.batch import RecordBatch, iter_batches
 from kstore._native.batches.record import COMMIT_MARKER
-from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.coordinator.writes import ProducerEpoch
-from kstore.model import TopicPartition
+from kstore.model import GROUPS_TOPIC, TopicPartition
 from kstore.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
 from kstore.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest
 from tests.sim.invariants import History, Violation

@@ -8,9 +8,8 @@ import traceback
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
-from kstore.cluster.topic_names import INTERNAL_TOPICS
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.model import READ_COMMITTED, TopicPartition
+from kstore.model import INTERNAL_TOPICS, READ_COMMITTED, TopicPartition
 from tests.sim import surroundings
 from tests.sim.admin import Admin
 from tests.sim.all_disks_full import AllDisksFull

@@ -31,8 +31,7 @@ from kstore.cli.terminal.places import (
     require,
     require_first_offsets,
 )
-from kstore.cluster.topic_names import GROUPS_TOPIC
-from kstore.model import JsonObject
+from kstore.model import GROUPS_TOPIC, JsonObject
 
 if TYPE_CHECKING:
     from kstore.cli.clients.survey import Survey

@@ -18,8 +18,8 @@ from kstore.cli.inspection.groups import SHARE, Group
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import count_text, one_line, some_of
 from kstore.cluster import tiered
-from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC
 from kstore.errors import TopicAlreadyExistsError
+from kstore.model import GROUPS_TOPIC, SHARE_GROUPS_TOPIC
 
 FACTOR_KEYS = {
     GROUPS_TOPIC: "offsets.topic.replication.factor",

@@ -12,8 +12,9 @@ from kstore.cli.terminal.places import parse_time_ms
 from kstore.cluster import tiered
 from kstore.cluster.access.acl import WILDCARD, Acl, Operation, Pattern, PatternType, Permission, ResourceType
 from kstore.cluster.quotas.entity import Entity
-from kstore.cluster.topic_names import INTERNAL_TOPICS, validate_topic_name
+from kstore.cluster.topic_names import validate_topic_name
 from kstore.errors import KafkaError
+from kstore.model import INTERNAL_TOPICS
 from kstore.remote.names import parse_topic_id
 
 VERSION = 1

@@ -14,8 +14,7 @@ from kstore.cli.exports.reading import hidden_topics, read_offsets
 from kstore.cli.exports.session import Session
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import some_of
-from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC
-from kstore.model import uuid_to_text
+from kstore.model import GROUPS_TOPIC, SHARE_GROUPS_TOPIC, uuid_to_text
 
 ADVICE = "It was not replaced; export into a new directory"
 

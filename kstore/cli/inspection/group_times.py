@@ -10,8 +10,7 @@ from kstore.cli.inspection.offsets import read_bounds
 from kstore.cli.inspection.records import RangeReader, fetch, find_place
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import Key, RequestedOffset, require
-from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC
-from kstore.model import READ_UNCOMMITTED
+from kstore.model import GROUPS_TOPIC, READ_UNCOMMITTED, SHARE_GROUPS_TOPIC
 
 
 def read_lag_ages_ms(survey: Survey, offsets: Mapping[Key, int]) -> dict[Key, int]:

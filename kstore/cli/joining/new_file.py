@@ -9,7 +9,7 @@ import javaproperties
 
 from kstore._native.system import calls
 from kstore.cluster.image import GROUP_RESOURCE, GROUP_VERSION, SHARE_VERSION, ClusterImage
-from kstore.cluster.topic_names import SHARE_GROUPS_TOPIC
+from kstore.model import SHARE_GROUPS_TOPIC
 from kstore.server.config.authorizer_config import CLASS_KEY, STANDARD_AUTHORIZER, ZOOKEEPER_AUTHORIZER
 from kstore.server.config.cluster.controllers import LISTENER_NAMES, PROTOCOL_MAP
 from kstore.server.config.listener_security import CONTROLLER_MECHANISM

@@ -15,7 +15,7 @@ from kstore.cli.moves.plan import Plan
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import brokers_text, some_of, warn
 from kstore.cli.terminal.places import Key
-from kstore.cluster.topic_names import GROUPS_TOPIC
+from kstore.model import GROUPS_TOPIC
 from kstore.protocol.problem_kinds import ProblemKind
 from kstore.units import size_text
 

@@ -19,7 +19,6 @@ from kstore.cluster import tiered
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.metadata_log.metadata_load import check_for_damage
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
-from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC
 from kstore.embedded.backups.broker_offsets import SnapshotClient, broker_of
 from kstore.embedded.backups.pins import ChangedError, Pin, Pins, list_segments
 from kstore.embedded.paths.directories import has_segments
@@ -63,7 +62,7 @@ from kstore.log.storage.directory import (
 )
 from kstore.log.storage.reader_files import QUEUE_MAGIC
 from kstore.log.stored_end import writer_of
-from kstore.model import TopicPartition
+from kstore.model import GROUPS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC, TopicPartition
 
 ROOT_FILES = names_in_backup(Location.LOG_DIR)
 PARTITION_FILES = names_in_backup(Location.PARTITION)

@@ -9,9 +9,8 @@ from typing import NamedTuple
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.log.producers import ProducerEntry
-from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.embedded.verifying.findings import Findings
-from kstore.model import MAX_SEQUENCE
+from kstore.model import GROUPS_TOPIC, MAX_SEQUENCE
 
 # Memory is limited to this many producers. The ones with the oldest batches are dropped first.
 MAX_PRODUCERS = 500_000

@@ -54,8 +54,10 @@ def _reason(log: PartitionLog) -> str:
 
 def _remedy(log: PartitionLog) -> str:
     topic = log.topic_partition.topic
+    if log.may_be_tiered:
+        return "repair the uploads if they fail, lower local.retention.bytes, or enlarge the disk"
     if not log.config.delete:
         return f"`kstore topics delete {topic}` frees it"
-    if len(log.segments) > 1 and not log.may_be_tiered:
+    if len(log.segments) > 1:
         return f"a lower retention.bytes frees a part, and `kstore topics empty {topic}` all"
     return f"`kstore topics empty {topic}` frees it"

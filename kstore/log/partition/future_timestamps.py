@@ -24,7 +24,9 @@ def latest_valid_timestamp(config: LogConfig, now_ms: int) -> int:
     if not config.has_strict_limits or config.retention_ms < 0:
         return LONG_MAX
     allowed_ms = config.timestamp_after_max_ms
-    return now_ms + max(SAFE_TIMESTAMP_AHEAD_MS, allowed_ms if allowed_ms < LONG_MAX else 0)
+    if allowed_ms == LONG_MAX and not config.is_timestamp_after_max_ms_set:
+        allowed_ms = 0
+    return min(now_ms + max(SAFE_TIMESTAMP_AHEAD_MS, allowed_ms), LONG_MAX)
 
 
 class FutureWatch:

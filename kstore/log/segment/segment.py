@@ -108,7 +108,9 @@ class Segment(SegmentFiles):
             expired = min(self.created_ms - limits.retention_ms, first_timestamp + limits.max_expired_age_ms)
             self._roll_timestamp = max(self._roll_timestamp, expired)
             if first_timestamp > self.created_ms + SAFE_TIMESTAMP_AHEAD_MS:
-                # The timestamp may be from the future, and then no later one would end the segment.
+                # The timestamp may be from the future. Then no ordinary one would end the segment, and each that is in
+                # microseconds would.
+                self._roll_timestamp = LONG_MAX
                 self._roll_clock_ms = min(self.created_ms + max_age_ms, LONG_MAX)
 
     @property

@@ -19,6 +19,7 @@ from kstore._native.log.fields import DiskSpaceCore
 from kstore._native.storage.new_files import open_file
 from kstore._native.system import calls
 from kstore.log.file_table import PROBE_FILE, RESERVE_FILE
+from kstore.model import TopicPartition
 
 NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
 
@@ -88,10 +89,11 @@ class DiskSpace(DiskSpaceCore):
 
     `is_full` and `last_size` are the results of the last measurement. `was_refused` is true if a write has found no
     space since then. `loans` counts the loans for which a part of the reserve is free now. The reserve has its part
-    for copies if `takes_copies` is true.
+    for copies if `takes_copies` is true. `promised` has the bytes that unfinished copies still need of it, and only the
+    event loop uses it.
     """
 
-    __slots__ = ("_before_loans", "_lock", "_path", "_wanted", "last_size", "takes_copies")
+    __slots__ = ("_before_loans", "_lock", "_path", "_wanted", "last_size", "promised", "takes_copies")
 
     def __init__(self, path: str) -> None:
         self._path = path
@@ -100,6 +102,7 @@ class DiskSpace(DiskSpaceCore):
         # The size of the reserve before the loans that are open, and its full size without the part for copies.
         self._before_loans = self._wanted = 0
         self.takes_copies = False
+        self.promised: dict[TopicPartition, int] = {}
         self.last_size: FileSystemSize | None = None
         self.is_full = False
         self.was_refused = False
@@ -115,7 +118,7 @@ class DiskSpace(DiskSpaceCore):
         # More than the margin is only free on a full disk if a quota keeps us from using it.
         if (last := self.last_size) is not None and last.available < last.margin and not self.loans:
             room = max(room, last.available)
-        return size + APPEND_EXTRA_BYTES <= room
+        return size + sum(self.promised.values()) + APPEND_EXTRA_BYTES <= room
 
     def loan_for_append(self, size: int) -> AbstractContextManager[None]:
         """Lends the space for an append that consumers wait for, as long as half of the reserve is left."""

@@ -3,10 +3,9 @@
 from collections.abc import Callable, Collection, Iterator
 from typing import TYPE_CHECKING, TypeVar
 
-from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.errors import KafkaError
 from kstore.errors.frames import drop_frames
-from kstore.model import TopicPartition
+from kstore.model import GROUPS_TOPIC, TopicPartition
 from kstore.server.coordinators.coordinator import Completable, Coordinator
 from kstore.server.coordinators.internal_topic import InternalTopic
 from kstore.server.groups.known_heartbeats import KnownHeartbeats

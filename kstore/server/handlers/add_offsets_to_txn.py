@@ -7,9 +7,8 @@ Kafka: KafkaApis.handleAddOffsetsToTxnRequest, AddOffsetsToTxnRequest.json
 
 from kstore._native.network.connection import Request
 from kstore._native.partition_set import PartitionSet
-from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.coordinator.writes import ProducerEpoch
-from kstore.model import TopicPartition
+from kstore.model import GROUPS_TOPIC, TopicPartition
 from kstore.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest, AddOffsetsToTxnResponse
 from kstore.server.access.actions import READ_GROUP, WRITE_TRANSACTIONAL_ID
 from kstore.server.context import Context

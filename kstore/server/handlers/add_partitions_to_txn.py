@@ -15,7 +15,6 @@ from functools import cache
 from kstore._native.network.connection import PENDING, Request
 from kstore._native.partition_set import PartitionSet
 from kstore._native.requests.addition import PartitionResult, ProducerAdditionCore, TopicResult
-from kstore.cluster.topic_names import INTERNAL_TOPICS
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import (
     NONE,
@@ -25,7 +24,7 @@ from kstore.errors import (
     TransactionAbortableError,
     UnknownTopicOrPartitionError,
 )
-from kstore.model import TopicPartition
+from kstore.model import INTERNAL_TOPICS, TopicPartition
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest, AddPartitionsToTxnResponse
 from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import CLUSTER_ACTION, WRITE_TOPIC, WRITE_TRANSACTIONAL_ID

@@ -16,7 +16,6 @@ from functools import partial
 from typing import NamedTuple
 
 from kstore._native.network.connection import PENDING, Request
-from kstore.cluster.topic_names import INTERNAL_TOPICS
 from kstore.errors import (
     InvalidTopicError,
     KafkaError,
@@ -27,7 +26,7 @@ from kstore.errors import (
 from kstore.errors.frames import drop_frames
 from kstore.log.cleaner import deleted_head
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.model import TopicPartition
+from kstore.model import INTERNAL_TOPICS, TopicPartition
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 from kstore.protocol.schema import as_structs
 from kstore.replica.partition import Partition

@@ -10,9 +10,9 @@ from typing import NamedTuple
 
 from kstore._native.network.connection import Request
 from kstore.cluster.image import TopicImage
-from kstore.cluster.topic_names import INTERNAL_TOPICS, validate_topic_name
+from kstore.cluster.topic_names import validate_topic_name
 from kstore.errors import NONE, InvalidRequestError, InvalidTopicError, UnknownTopicOrPartitionError
-from kstore.model import ZERO_UUID
+from kstore.model import INTERNAL_TOPICS, ZERO_UUID
 from kstore.protocol.messages.describe_topic_partitions import (
     DescribeTopicPartitionsRequest,
     DescribeTopicPartitionsResponse,

@@ -16,13 +16,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from kstore._native.network.connection import Connection, Request
-from kstore.cluster.topic_names import (
-    GROUPS_TOPIC,
-    INTERNAL_TOPICS,
-    SHARE_GROUPS_TOPIC,
-    TRANSACTIONS_TOPIC,
-    validate_topic_name,
-)
+from kstore.cluster.topic_names import validate_topic_name
 from kstore.errors import (
     NONE,
     InvalidReplicationFactorError,
@@ -34,7 +28,7 @@ from kstore.errors import (
     UnknownTopicIdError,
     UnknownTopicOrPartitionError,
 )
-from kstore.model import ZERO_UUID
+from kstore.model import GROUPS_TOPIC, INTERNAL_TOPICS, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC, ZERO_UUID
 from kstore.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import DESCRIBE_TOPIC, TOPIC_ACTIONS

@@ -19,7 +19,6 @@ from kstore._native.codec.produce_fetch import ProduceResult
 from kstore._native.network.connection import PENDING
 from kstore._native.requests.grants import Grants
 from kstore._native.requests.produce import ProduceCore, ProduceHandler, check_compression, is_transactional
-from kstore.cluster.topic_names import INTERNAL_TOPICS
 from kstore.errors import (
     CorruptRecordError,
     DecompressionError,
@@ -42,6 +41,7 @@ from kstore.errors import (
 )
 from kstore.errors.frames import drop_frames
 from kstore.log.partition.append import CheckedBatch, SlowBatchError, single_batch
+from kstore.model import INTERNAL_TOPICS
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.partition import Partition
 from kstore.replica.refused_batches import producer_batch, unknown_topic

@@ -9,7 +9,6 @@ Kafka: KafkaApis.handleTxnOffsetCommitRequest, TxnOffsetCommitRequest.json
 from typing import TYPE_CHECKING
 
 from kstore._native.network.connection import Request
-from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.coordinator.group.decision_context import commit_append_error
 from kstore.coordinator.group.requests import CommitRequest
 from kstore.coordinator.group.results import ErrorCodes
@@ -20,6 +19,7 @@ from kstore.errors import (
     KafkaError,
 )
 from kstore.errors.frames import drop_frames
+from kstore.model import GROUPS_TOPIC
 from kstore.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest, TxnOffsetCommitResponse
 from kstore.protocol.schema import as_structs
 from kstore.replica.partition import Partition

@@ -17,12 +17,11 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
 from kstore.cluster.image import ClusterImage
-from kstore.cluster.topic_names import INTERNAL_TOPICS
 from kstore.errors import KafkaError
 from kstore.log.agenda import Agenda
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.topic_keys import KEEP_EVERYTHING
-from kstore.model import LONG_MAX, TopicPartition
+from kstore.model import INTERNAL_TOPICS, LONG_MAX, TopicPartition
 from kstore.replica.effects import (
     Effect,
     LeadershipBegan,

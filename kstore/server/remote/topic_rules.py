@@ -6,10 +6,9 @@ from contextlib import suppress
 
 from kstore.cluster.image import TOPIC_RESOURCE, TopicImage
 from kstore.cluster.tiered import DELETE_KEY, KEY, check_not_kafkas, check_turning_off, is_true, is_turned_off
-from kstore.cluster.topic_names import INTERNAL_TOPICS
 from kstore.errors import InvalidConfigError, KafkaError
 from kstore.log.topic_keys import TOPIC_KEYS
-from kstore.model import TopicPartition
+from kstore.model import INTERNAL_TOPICS, TopicPartition
 from kstore.remote.expiry import SAME_AS_TOTAL
 from kstore.server.core_context import CoreContext
 from kstore.server.metadata.tiered_refusals import obstacle

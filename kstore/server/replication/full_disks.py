@@ -101,13 +101,15 @@ class FullDisks:
         """A follower copies only after its leader has answered, because the leader refuses producers from then on."""
         for partition in self._needed:
             partition.is_needed_when_full = False
-        self._needed = [
-            partition
-            for partition, state in self._candidates()
-            if state.leader in self._answers and not self._can_be_spared(partition, state.isr)
-        ]
-        for partition in self._needed:
-            partition.is_needed_when_full = True
+        self._needed, node_id = [], self._context.node_id
+        for partition, state in self._candidates():
+            if state.leader in self._answers and not self._can_be_spared(partition, isr := state.isr):
+                partition.is_needed_when_full = True
+                partition.is_optional_when_full = node_id not in isr and len(isr) >= partition.min_isr_with(isr)
+                self._needed.append(partition)
+        needed = {partition.topic_partition for partition in self._needed}
+        for space in (log_dir.space for log_dir in self._context.replicas.logs.dirs):
+            space.promised = {key: size for key, size in space.promised.items() if key in needed}
         if self._needed and self._full_dirs:
             self._rarely.log(None, logging.WARNING, STAYING_LINE, self._context.node_id, len(self._needed))
 

@@ -8,9 +8,8 @@ from typing import TYPE_CHECKING
 
 from kstore._native.network.connection import Connection
 from kstore.cluster.image import SHARE_VERSION
-from kstore.cluster.topic_names import SHARE_GROUPS_TOPIC
 from kstore.errors import UnsupportedVersionError
-from kstore.model import TopicPartition
+from kstore.model import SHARE_GROUPS_TOPIC, TopicPartition
 from kstore.server.coordinators.coordinator import Coordinator
 from kstore.server.coordinators.internal_topic import InternalTopic
 

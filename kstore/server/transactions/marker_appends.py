@@ -5,7 +5,6 @@ from typing import TYPE_CHECKING
 
 from kstore._native.partition_set import PartitionSet
 from kstore._native.requests.markers import MarkerAppendsCore
-from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.coordinator.writes import Marker
 from kstore.errors import (
     CoordinatorLoadInProgressError,
@@ -14,7 +13,7 @@ from kstore.errors import (
     NotCoordinatorError,
     NotLeaderOrFollowerError,
 )
-from kstore.model import TopicPartition
+from kstore.model import GROUPS_TOPIC, TopicPartition
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext

@@ -3,9 +3,8 @@
 from collections.abc import Collection, Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from kstore.cluster.topic_names import TRANSACTIONS_TOPIC
 from kstore.errors import NONE, KafkaError, NotCoordinatorError
-from kstore.model import TopicPartition
+from kstore.model import TRANSACTIONS_TOPIC, TopicPartition
 from kstore.replica.partition import Partition
 from kstore.server.coordinators.coordinator import Coordinator
 from kstore.server.coordinators.internal_topic import InternalTopic

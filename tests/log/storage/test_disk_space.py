@@ -8,6 +8,7 @@ import pytest
 
 from kstore.log.file_table import RESERVE_FILE
 from kstore.log.storage.disk_space import BLOCK_BYTES, KIB, MIB, SMALL_LOAN_BYTES, DiskSpace
+from kstore.model import TopicPartition
 
 
 def test_growing_reserve_allocates_only_its_new_part(tmp_path: Path) -> None:
@@ -54,6 +55,16 @@ def test_records_of_producers_leave_a_part_of_the_reserve_to_coordinators(tmp_pa
     space.last_size = None
     rooms = [[space.has_room(size * KIB, is_from_producers=each) for each in (True, False)] for size in (99, 300, 600)]
     assert rooms == [[True, True], [False, True], [False, False]]
+
+
+def test_room_that_an_unfinished_copy_needs_is_not_given_to_another(tmp_path: Path) -> None:
+    space = DiskSpace(str(tmp_path))
+    space.measure(MIB)
+    space.last_size = None
+    assert space.has_room(150 * KIB, is_from_producers=True)
+    space.promised[TopicPartition("t", 0)] = 150 * KIB
+    assert not space.has_room(150 * KIB, is_from_producers=True)
+    assert space.has_room(150 * KIB, is_from_producers=False)
 
 
 def test_end_of_a_loan_leaves_the_space_of_another_loan_alone(tmp_path: Path) -> None:

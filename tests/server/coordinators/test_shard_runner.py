@@ -9,9 +9,8 @@ from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.builder import BatchBuilder, control_batch
 from kstore._native.groups.offsets import OffsetAndMetadata
 from kstore.clock import ManualClock
-from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.errors import KafkaStorageError
-from kstore.model import TopicPartition
+from kstore.model import GROUPS_TOPIC, TopicPartition
 from kstore.protocol.messages.create_topics import CreateTopicsRequest
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.protocol.messages.heartbeat import HeartbeatRequest

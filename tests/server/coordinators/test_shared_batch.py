@@ -4,7 +4,7 @@ import pytest
 
 from kstore._native.batches.batch import iter_batches
 from kstore.clock import ManualClock
-from kstore.cluster.topic_names import GROUPS_TOPIC
+from kstore.model import GROUPS_TOPIC
 from kstore.protocol.messages.offset_commit import OffsetCommitRequest
 from kstore.protocol.messages.offset_delete import OffsetDeleteRequest
 from tests.server.coordinators.test_shard_runner import (

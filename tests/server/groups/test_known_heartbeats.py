@@ -3,7 +3,7 @@
 import pytest
 
 from kstore.clock import ManualClock
-from kstore.cluster.topic_names import GROUPS_TOPIC
+from kstore.model import GROUPS_TOPIC
 from kstore.server.groups import known_heartbeats
 from tests.server.handlers.raw_member import Member
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kstore.cluster.topic_names import GROUPS_TOPIC, TRANSACTIONS_TOPIC
+from kstore.model import GROUPS_TOPIC, TRANSACTIONS_TOPIC
 from kstore.protocol.messages.create_partitions import CreatePartitionsRequest
 from kstore.protocol.messages.metadata import MetadataRequest
 from tests.fix_broker import batch

@@ -3,7 +3,7 @@
 import pytest
 
 from kstore._native.java_hash import partition_for
-from kstore.cluster.topic_names import GROUPS_TOPIC
+from kstore.model import GROUPS_TOPIC
 from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest
 from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.server import time_slices

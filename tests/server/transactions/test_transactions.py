@@ -12,7 +12,6 @@ from confluent_kafka import KafkaException, Producer
 from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.builder import BatchBuilder
 from kstore.clock import ManualClock
-from kstore.cluster.topic_names import TRANSACTIONS_TOPIC
 from kstore.coordinator.transaction.records import transaction_key, transaction_record
 from kstore.errors import (
     CoordinatorLoadInProgressError,
@@ -25,6 +24,7 @@ from kstore.errors import (
 from kstore.log.partition.append import COORDINATOR
 from kstore.log.partition.durability import Change
 from kstore.log.partition.flush_job import FlushJob
+from kstore.model import TRANSACTIONS_TOPIC
 from kstore.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
 from kstore.protocol.messages.describe_transactions import DescribeTransactionsRequest

@@ -7,10 +7,9 @@ from unittest.mock import patch
 
 from kstore.client.stores import reserve
 from kstore.client.stores.archive_files import with_new_write_id
-from kstore.cluster.topic_names import INTERNAL_TOPICS
 from kstore.cluster.zk import znodes
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.model import TopicPartition, uuid_from_text
+from kstore.model import INTERNAL_TOPICS, TopicPartition, uuid_from_text
 from kstore.remote import objects
 from kstore.remote.manifest import BatchId
 from kstore.remote.names import MANIFEST, MARKS, reserve_key, store_file_key

@@ -10,10 +10,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from kstore.cluster.topic_names import TRANSACTIONS_TOPIC
 from kstore.log.cleaner.cleaner import CleaningWork
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.model import TopicPartition
+from kstore.model import TRANSACTIONS_TOPIC, TopicPartition
 from tests.aging.model import DAY, HOUR, Model
 from tests.sim.broker import SimBroker
 from tests.sim.invariants import Violation

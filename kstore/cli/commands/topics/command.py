@@ -18,8 +18,8 @@ from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.habits import with_topic_key_hint
 from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, warn
 from kstore.cli.terminal.places import END, parse_offset, parse_topic, unknown_start_text
-from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC
 from kstore.errors import TopicAlreadyExistsError
+from kstore.model import GROUPS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC
 from kstore.units import size_text, without_units
 
 if TYPE_CHECKING:
@@ -294,8 +294,13 @@ def run_empty(options: argparse.Namespace) -> int:
         survey = Survey(client, [topic for topic, _ in wanted])
         chosen = [survey.chosen(*each) for each in wanted]
         ranges = [offsets_before(survey, keys, options.until, needs_ends=options.until.kind != END) for keys in chosen]
-        for name, offsets in zip(options.topics, ranges, strict=True):
-            count = delete_records(survey, offsets)
+        for done, (name, offsets) in enumerate(zip(options.topics, ranges, strict=True), start=1):
+            try:
+                count = delete_records(survey, offsets)
+            except CommandError:
+                if rest := options.topics[done:]:
+                    warn(f"nothing was deleted from {', '.join(rest)}")
+                raise
             if options.json:
                 print_json({"topic": name, "result": "emptied", "offsets": count})
             else:

@@ -10,7 +10,7 @@ from kstore.cli.inspection.completers import add_topic
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json
 from kstore.cli.terminal.errors import FAILED, CommandError
 from kstore.cli.terminal.output import Column, one_line, print_json, print_table
-from kstore.cluster.topic_names import TRANSACTIONS_TOPIC
+from kstore.model import TRANSACTIONS_TOPIC
 
 if TYPE_CHECKING:
     from kstore.cli.clients.cluster_client import ClusterClient

@@ -15,8 +15,8 @@ from kstore.cli.terminal.errors import CommandError
 from kstore.cluster.access.acl import WILDCARD, PatternType, ResourceType
 from kstore.cluster.access.acl_filter import AclFilter
 from kstore.cluster.image import BROKER_RESOURCE
-from kstore.cluster.topic_names import TRANSACTIONS_TOPIC
 from kstore.errors import ClusterAuthorizationError, SecurityDisabledError, TransactionalIdAuthorizationError
+from kstore.model import TRANSACTIONS_TOPIC
 from kstore.protocol.messages.describe_acls import DescribeAclsRequest
 from kstore.protocol.messages.describe_cluster import DescribeClusterRequest
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest
