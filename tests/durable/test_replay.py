@@ -243,6 +243,13 @@ def test_torn_last_round_is_a_warning_and_no_damage(crashed, caplog, place):
     assert f"is incomplete or damaged, position={position}" in caplog.text
 
 
+def test_torn_last_round_is_no_warning_in_a_cluster(crashed, caplog):
+    flip(crashed / JOURNAL_DIR / "0", rounds_in(crashed)[-1] + 20)
+    with caplog.at_level(logging.INFO, logger="kstore"):
+        replay_journals([LogDir(str(crashed))], has_other_replicas=True)
+    assert [each.levelno for each in caplog.records if "incomplete" in each.getMessage()] == [logging.INFO]
+
+
 @pytest.mark.parametrize("place", range(0, HEADER.size, 3))
 def test_flipped_bit_in_the_header_costs_no_round(crashed, caplog, place):
     flip(crashed / JOURNAL_DIR / "0", place)

@@ -89,6 +89,8 @@ class Contents(ExitStack):
         self.read_error: OSError | None = None
         # Describes faults of the files that do not prove the loss of an acknowledged record.
         self.doubts: list[str] = []
+        # The same for a last round that a power cut may have torn.
+        self.torn_ends: list[str] = []
         # For each file, oldest first, the end of its last valid round.
         self.used_bytes: dict[str, int] = {}
         self._sequence: int | None = None
@@ -128,7 +130,7 @@ class Contents(ExitStack):
                 self._note_damage(f"{file.path} is damaged at or before position {position}")
         self.used_bytes[file.path] = end
         if file.begins_round(end):
-            self.doubts.append(
+            self.torn_ends.append(
                 f"the last round in {file.path} is incomplete or damaged, position={end}. That is normal if a power cut"
                 " has interrupted it, and its records were then not acknowledged"
             )

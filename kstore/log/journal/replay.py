@@ -77,6 +77,9 @@ def replay(log_dir: LogDir, other_roots: Sequence[str], run_all: RunAll, *, has_
             note_losses(root, contents, misfit_logs)
     for doubt in contents.doubts:
         logger.warning("%s: replaying the journal: %s", root, doubt)
+    for torn in contents.torn_ends:
+        # In a cluster, the comparison of the logs after a power cut covers the case that the round was acknowledged.
+        logger.log(logging.INFO if has_other_replicas else logging.WARNING, "%s: replaying the journal: %s", root, torn)
     if restored:
         logger.info("%s: the journal has restored the last records of %d partitions", root, len(restored))
     if faults := [*filter(None, [contents.damage]), *missing, *sorted(misfits)]:
