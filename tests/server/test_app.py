@@ -155,7 +155,7 @@ def test_logs_are_flushed_at_the_configured_interval(tmp_path):
 
 def test_retention_uses_the_configured_intervals_and_delays(tmp_path):
     overrides = ("log.retention.check.interval.ms=4000", "log.segment.delete.delay.ms=3000", "log.retention.bytes=0")
-    logs, log = logs_under(tmp_path, *overrides, "log.roll.hours=1")
+    logs, log = logs_under(tmp_path, *overrides, "kstore.defaults=kafka")  # Otherwise the roll checks the retention.
     log.update_config(logs.default_config)
     log.roll(now_ms=0)
     first = tmp_path / "t-0" / "00000000000000000000.log"

@@ -11,7 +11,7 @@ from kstore.errors import KafkaStorageError
 from tests.fix_broker import batch
 from tests.judge.java import wait_until
 from tests.server.handlers.test_produce import producer
-from tests.server.transactions.test_power_cut import OVERRIDES, initialized
+from tests.server.transactions.test_power_cut import OVERRIDES, forget_flushes, initialized
 from tests.server.transactions.test_transactions import TransactionalProducer, committed_values
 
 METADATA_LOG = "__cluster_metadata-0"
@@ -36,10 +36,12 @@ class Machine:
         shutil.copytree(self.data, self._backup)
         self.start()
 
-    def restore(self, part):
+    def restore(self, part, *, as_power_cut=False):
         self.broker.stop()
         shutil.rmtree(self.data / part)
         shutil.copytree(self._backup / part, self.data / part)
+        if as_power_cut:
+            forget_flushes(self.data)
         self.start()
 
     def crash(self):
@@ -115,7 +117,7 @@ def test_restored_metadata_log_keeps_the_records_of_newer_topics(machine):
 
 @pytest.mark.parametrize("is_open", [False, True], ids=["committed", "open"])
 def test_older_coordinator_log_gives_no_producer_epoch_twice(machine, is_open):
-    """A power cut has the same effect. With the same epoch, the next batch would count as a duplicate."""
+    """With the same epoch, the next batch would count as a duplicate."""
     TransactionalProducer(machine.client)
     machine.back_up()
     lost = initialized(machine.client)
@@ -125,6 +127,6 @@ def test_older_coordinator_log_gives_no_producer_epoch_twice(machine, is_open):
     if not is_open:
         lost.end(commit=True)
         wait_until(lambda: committed_values(machine.client) == kept, timeout=20, what="the first commit")
-    machine.restore("__transaction_state-0")
+    machine.restore("__transaction_state-0", as_power_cut=True)
     commit(machine.client, b"after")
     wait_until(lambda: committed_values(machine.client) == [*kept, b"after"], timeout=20, what="the last commit")

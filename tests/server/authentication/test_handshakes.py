@@ -163,7 +163,7 @@ def test_pipelined_requests_of_all_sizes(start_secured: StartSecured, pki: Pki, 
     context.maximum_version = version
     values = [rng.randbytes(int(2 ** rng.uniform(0, 19.9))) for _ in range(100)]
     with connect(start_secured(), "OPTIONAL", context) as client:
-        client.create_topic("t", **UNFLUSHED_TOPIC)
+        client.create_topic("t", segment_bytes=str(1 << 30), **UNFLUSHED_TOPIC)  # A fetch reads one segment.
         for value in values:
             client.send(produce_request({("t", 0): batch(value)}), 9)
         for _ in range(3):

@@ -24,6 +24,7 @@ class Replica:
         self.topic_partition = topic_partition
         self.leader_epoch = 0
         self.is_adding = False
+        self.unstamped_truncations = 0
         self.log = SimpleNamespace(log_end_offset=0, must_flush=False, copy_mark=None)
 
 

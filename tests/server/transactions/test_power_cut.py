@@ -6,6 +6,7 @@ import time
 import pytest
 
 from kstore.clock import ManualClock
+from kstore.log.file_table import RECOVERY_POINT_CHECKPOINT
 from tests.fix_broker import batch
 from tests.judge.java import wait_until
 from tests.server.handlers.raw_member import Member
@@ -16,6 +17,11 @@ from tests.server.transactions.test_version_2 import Producer, can_initialize
 
 STATE = "__transaction_state-0"
 OVERRIDES = {"transaction.state.log.num.partitions": "1"}
+
+
+def forget_flushes(data):
+    """A power cut takes only records that were not flushed. Otherwise the broker would refuse the shorter log."""
+    (data / RECOVERY_POINT_CHECKPOINT).write_text("0\n0\n")
 
 
 def initialized(client):
@@ -47,6 +53,7 @@ def test_transaction_that_the_coordinator_has_lost_is_aborted(start_broker, tmp_
     broker.stop()
     shutil.rmtree(data / STATE)
     shutil.copytree(tmp_path / "kept", data / STATE)
+    forget_flushes(data)
 
     client = start_broker(overrides=OVERRIDES).connect()
     initialized(client)
@@ -83,6 +90,7 @@ class Restarts:
         for kept in self._kept.iterdir():
             shutil.rmtree(self._data / kept.name)
             shutil.copytree(kept, self._data / kept.name)
+        forget_flushes(self._data)
         self._start()
 
 
