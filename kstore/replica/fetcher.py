@@ -554,6 +554,8 @@ class Fetcher(FetcherCore):
         """Truncates a log that is ahead of the leader's, and restarts one that ends before the leader's log start.
         Returns False if the log does not change."""
         log = partition.log
+        if log.log_dir.space.is_full and bounds.start <= log.log_end_offset <= bounds.end:
+            return False  # A full disk asks for the bounds without any error, and may be needed when they arrive.
         logger.warning(
             "%s: fetch offset out of range, log_end=%d leader_log_start=%d leader_log_end=%d",
             partition.topic_partition,

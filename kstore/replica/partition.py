@@ -117,6 +117,7 @@ class Partition(PartitionCore):
         may have truncated their logs, so what is known of them no longer counts. Kafka keeps it.
         """
         self.log.set_copy_mark(None)
+        self.log.awaits_leader = False
         self._note_if_new(epoch)
         previous = self.leader if self.leader is not None and epoch == self.leader_epoch + 1 else None
         began: tuple[Effect, ...]
@@ -184,6 +185,7 @@ class Partition(PartitionCore):
         self.leader_id, self.leader_epoch = leader_id, epoch
         if leader_id < 0:
             return ended
+        self.log.awaits_leader = False
         if self.log.latest_epoch < 0 and self.log.log_end_offset > self.log.high_watermark:
             # Truncate a log from before leader epochs to its high watermark, because nothing else can be compared
             # (rule truncate-on-fetch; ReplicaManager.initialFetchOffset).

@@ -10,7 +10,7 @@ import pytest
 from kstore.errors import ConfigError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
-from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, STAMP_FILE
+from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, INCARNATION_FILE, STAMP_FILE
 from tests.damage.cluster import Cluster
 from tests.log.build import NOW, TP, append, batch
 
@@ -20,8 +20,8 @@ def remove_oldest_segment(partition):
         path.unlink()
 
 
-@pytest.mark.parametrize("min_isr", [1, 2])
-def test_oldest_segment_that_is_removed_after_a_kill_returns(tmp_path, min_isr):
+@pytest.mark.parametrize(("min_isr", "has_other_loss"), [(1, False), (2, False), (2, True)])
+def test_oldest_segment_that_is_removed_after_a_kill_returns(tmp_path, min_isr, has_other_loss):
     with Cluster(tmp_path, size=2) as cluster:
         cluster.write(random.Random(1), min_insync_replicas=min_isr)
         node = cluster.leader
@@ -30,6 +30,8 @@ def test_oldest_segment_that_is_removed_after_a_kill_returns(tmp_path, min_isr):
         other.stop()
         node.stop()
         Path(node.path, CLEAN_SHUTDOWN_FILE).unlink()
+        if has_other_loss:
+            Path(node.path, INCARNATION_FILE).unlink()
         remove_oldest_segment(cluster.segments(node)[0].parent)
         cluster.nodes.start(node, other)
         cluster.wait_until_whole(expected)

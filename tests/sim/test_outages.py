@@ -95,6 +95,23 @@ def test_brokers_that_do_not_flush_wait_for_all_isr_members(overrides, configs):
     run_without_flush_checks(story, {"kstore.durable": "true", **overrides})
 
 
+def test_broker_that_returns_alone_with_a_clock_that_is_ahead_deletes_nothing():
+    def story(cluster):
+        cluster.start_writes([2, 3, 4])
+        cluster.wait(10)
+        cut_power(cluster, 1, 2, 3, 4)
+        cluster.broker("b4").clock_error_ms = 8 * 86_400_000
+        boot(cluster, 4)
+        cluster.wait(60)
+        assert cluster.broker("b4").app.context.replicas.logs.logs[KEY].log_start_offset == 0
+        cut_power(cluster, 4)
+        cluster.broker("b4").clock_error_ms = 0
+        boot(cluster, 1, 2, 3, 4)
+        cluster.expect_writes()
+
+    run(story, {"log.retention.hours": "168", "log.retention.check.interval.ms": "5000"})
+
+
 def test_snapshot_from_before_a_truncation_is_refused():
     def story(cluster):
         old, broker = diverge(cluster), cluster.broker("b2")

@@ -63,7 +63,7 @@ class LogComparison:
         self._partition = partition
         self._ends = {replica: end for replica, end in ends.items() if end.epoch < partition.leader_epoch}
         self._suspects = isr_integrity(partition, brokers).suspect
-        self._copies = effective_min_isr(min_isr, len(partition.replicas))
+        self._copies = effective_min_isr(min_isr, partition.settled_replica_count)
         self._holders = _holders(partition, self._copies)
         # The holders that have reported their logs, and know of no loss. A leader commits without an added replica.
         self._witnesses = {

@@ -42,7 +42,7 @@ from kstore.log.dirs.lineage import continue_lineage
 from kstore.log.dirs.log_dirs import end_incarnation
 from kstore.log.dirs.meta_properties import parse_properties
 from kstore.log.dirs.stamp import NO_STAMP, begin_stamps, registration_id
-from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, INCARNATION_FILE, META_PROPERTIES
+from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, INCARNATION_FILE, META_PROPERTIES, STAMP_FILE
 from kstore.log.storage.checkpoint_file import read_file, replace_file
 from kstore.log.storage.log_dir import TRANSIENT_ERRNOS, LogDir
 from kstore.log.storage.lost_pages import has_failed
@@ -201,16 +201,18 @@ class Incarnation:
     def _read(self, log_dir: LogDir, *, has_marker: bool) -> Proof:
         """Raises OSError."""
         path = os.path.join(log_dir.path, INCARNATION_FILE)
+        # One loss removes the file, and must not hide another. Each release that writes stamps also stores starts.
+        log_dir.has_stored_starts = os.path.exists(os.path.join(log_dir.path, STAMP_FILE))
         content = read_file(path)
         if content is None:
             return Proof()
         found = parse_properties(content.decode("latin-1"))
-        log_dir.has_stored_starts = found.get("stores.starts") == "true"
         try:
             proof = _parse(found)
         except ValueError as error:
             log.warning("%s: invalid incarnation: %s", path, error)
             return Proof()
+        log_dir.has_stored_starts = found.get("stores.starts") == "true"
         if found.get("boot.id") != self._boot_id:
             proof = proof._replace(registration="", is_pending=False)
             if has_marker or proof.is_closed:

@@ -256,6 +256,7 @@ class LogDirLoader:
         A log that was moved by hand has its checkpoints in another directory.
         """
         log = self._open(found, marks_gap=self._has_other_replicas)
+        log.awaits_leader = self._has_other_replicas
         high_watermark = found.high_watermark or self._left_behind.get(found.topic_partition, 0)
         writer = Writer.CLOSED if found.clean_shutdown else Writer.CRASHED
         flushed_offset = flushed_offset_of(found.directory.path, found.recovery_point, writer)

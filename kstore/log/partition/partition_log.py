@@ -477,12 +477,13 @@ class PartitionLog(LogState):
         ends = [each.end_offset for each in facts]
         # The leader of a tiered partition applies its limits, and moves the log start (rule release-last).
         has_limits = config.delete and self.tiered_note is None
+        is_held = self.awaits_leader and not self.log_dir.space.is_full
         verdict = deletable_segments(
             self._with_arrival_times(facts, now_ms, wait) if has_limits else facts,
             high_watermark=self.high_watermark,
             log_start_offset=self.log_start_offset,
             retention_bytes=config.retention_bytes,
-            retention_ms=config.retention_ms,
+            retention_ms=-1 if is_held else config.retention_ms,
             delete_policy=has_limits,
             now_ms=now_ms,
             includes_active=self.log_dir.space.is_full or config.remote_storage_enable,
@@ -491,7 +492,7 @@ class PartitionLog(LogState):
         for segment in doubtful:
             self.request_check(segment.base_offset)
         self._note_future_segments(future_segments(facts[verdict.segments :], now_ms), now_ms)
-        if not (verdict.segments or doubtful or self.future_segments):
+        if not (verdict.segments or doubtful or self.future_segments or is_held):
             self.retention_due_ms = next_expiry_ms(facts, config.retention_ms if has_limits else -1, now_ms)
         if not verdict.segments or self.log_dir.keeps_segments:
             return 0

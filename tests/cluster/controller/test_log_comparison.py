@@ -104,8 +104,14 @@ def test_replica_outside_a_full_isr_is_not_waited_for():
 
 
 def test_added_replica_outside_the_isr_is_no_witness():
-    moving = SHRUNK._replace(adding_replicas=(2, 3), former_isr={2: 5, 3: 5})
+    moving = SHRUNK._replace(replicas=(1, 2, 3, 4), adding_replicas=(2,), former_isr={2: 5, 3: 5, 4: 3})
     assert waits(moving, [1, 2])
+
+
+@pytest.mark.parametrize("min_isr", [-1, 2])
+def test_only_copy_does_not_wait_for_replicas_that_are_being_added(min_isr):
+    growing = SHRUNK._replace(adding_replicas=(2, 3), former_isr={})
+    assert not waits(growing, [1, 2], min_isr=min_isr)
 
 
 def test_kafka_brokers_are_not_waited_for():
