@@ -183,9 +183,9 @@ class Partition(PartitionCore):
         if (leader_id, epoch) != (self.leader_id, self.leader_epoch + 1):
             self.leader_since_epoch = epoch
         self.leader_id, self.leader_epoch = leader_id, epoch
+        self.log.awaits_leader = leader_id < 0
         if leader_id < 0:
             return ended
-        self.log.awaits_leader = False
         if self.log.latest_epoch < 0 and self.log.log_end_offset > self.log.high_watermark:
             # Truncate a log from before leader epochs to its high watermark, because nothing else can be compared
             # (rule truncate-on-fetch; ReplicaManager.initialFetchOffset).

@@ -102,6 +102,7 @@ def test_replication_and_transactions(members: Members, pki: Pki, controller: st
         with members.make(other, 2, SECURED) as second:
             wait_until(lambda: len(admin.ask(MetadataRequest(topics=[]), 9).brokers) == 2, timeout=60, what="2 brokers")
             topic = CreateTopicsRequest.CreatableTopic(name="t", num_partitions=2, replication_factor=2)
+            topic.configs = [CreateTopicsRequest.CreatableTopicConfig(name="segment.bytes", value=str(1 << 30))]
             assert admin.ask(CreateTopicsRequest(topics=[topic], timeout_ms=30_000), 7).topics[0].error_code == 0
             producer = confluent_kafka.Producer({"bootstrap.servers": first.bootstrap, "transactional.id": "t"})
             producer.init_transactions(60)
@@ -111,7 +112,7 @@ def test_replication_and_transactions(members: Members, pki: Pki, controller: st
                     producer.produce("t", os.urandom(700_000), partition=number % 2)
                 producer.commit_transaction(60)
             for partition in (0, 1):
-                own, copy = (next(each.partition_directory("t", partition).glob("*.log")) for each in (first, second))
+                own, copy = (min(each.partition_directory("t", partition).glob("*.log")) for each in (first, second))
                 assert own.stat().st_size > 7_000_000
                 assert own.read_bytes()[:7_000_000] == copy.read_bytes()[:7_000_000]
             assert controller == "kafka" or "days_left=49" in first.log_text()

@@ -17,6 +17,7 @@ from tests.sim.scripted import KEY
 from tests.sim.scripted import run as run_without_flush_checks
 from tests.sim.test_flushing import diverge, run
 
+DAY_MS = 86_400_000
 SEEDS = int(os.environ.get("KSTORE_SIM_SEEDS", amount(4, long=48)))
 
 
@@ -100,7 +101,7 @@ def test_broker_that_returns_alone_with_a_clock_that_is_ahead_deletes_nothing():
         cluster.start_writes([2, 3, 4])
         cluster.wait(10)
         cut_power(cluster, 1, 2, 3, 4)
-        cluster.broker("b4").clock_error_ms = 8 * 86_400_000
+        cluster.broker("b4").clock_error_ms = 8 * DAY_MS
         boot(cluster, 4)
         cluster.wait(60)
         assert cluster.broker("b4").app.context.replicas.logs.logs[KEY].log_start_offset == 0
@@ -109,7 +110,7 @@ def test_broker_that_returns_alone_with_a_clock_that_is_ahead_deletes_nothing():
         boot(cluster, 1, 2, 3, 4)
         cluster.expect_writes()
 
-    run(story, {"log.retention.hours": "168", "log.retention.check.interval.ms": "5000"})
+    run(story, {"log.retention.ms": str(7 * DAY_MS), "log.retention.check.interval.ms": "5000"})
 
 
 def test_snapshot_from_before_a_truncation_is_refused():

@@ -110,7 +110,7 @@ class LogState(LogCore):
         self._deleted_by_size: tuple[tuple[Delay, int], ...] = ()
         # The last run of retention has found that another one is needless before this time, unless the log changes.
         self.retention_due_ms = 0
-        # In a cluster, true from the start until the partition has a leader (rule leader-before-retention).
+        # In a cluster, true while the partition has no known leader (rule leader-before-retention).
         self.awaits_leader = False
         # True if the last records may be lost.
         self.recovered_from_crash = loaded.recovered_from_crash
