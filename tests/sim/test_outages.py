@@ -98,7 +98,7 @@ def test_brokers_that_do_not_flush_wait_for_all_isr_members(overrides, configs):
 
 def test_broker_that_returns_alone_with_a_clock_that_is_ahead_deletes_nothing():
     def story(cluster):
-        cluster.start_writes([2, 3, 4])
+        cluster.start_writes([2, 3, 4], **{"segment.bytes": "1000"})
         cluster.wait(10)
         cut_power(cluster, 1, 2, 3, 4)
         cluster.broker("b4").clock_error_ms = 8 * DAY_MS

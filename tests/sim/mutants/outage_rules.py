@@ -58,6 +58,14 @@ OUTAGE_MUTANTS = (
         STORIES,
     ),
     Mutant(
+        "leader-before-retention",
+        "retention.ms applies to a partition without a leader",
+        "log.partition.partition_log:PartitionLog.delete_old_segments",
+        "is_held = self.awaits_leader and",
+        "is_held = False and",
+        STORIES,
+    ),
+    Mutant(
         "complete-data/flush-note",
         "a direct flush leaves no note",
         "log.partition.flush_note:FlushNote._raise",
