@@ -554,9 +554,9 @@ class Fetcher(FetcherCore):
         """Truncates a log that is ahead of the leader's, and restarts one that ends before the leader's log start.
         Returns False if the log does not change."""
         log = partition.log
-        if log.log_dir.space.is_full and bounds.start <= log.log_end_offset <= bounds.end:
-            return False  # A full disk asks for the bounds without any error, and may be needed when they arrive.
-        logger.warning(
+        # A full disk asks for the bounds without any error, and may have space again when they arrive.
+        logger.log(
+            logging.DEBUG if bounds.start <= log.log_end_offset <= bounds.end else logging.WARNING,
             "%s: fetch offset out of range, log_end=%d leader_log_start=%d leader_log_end=%d",
             partition.topic_partition,
             log.log_end_offset,

@@ -143,9 +143,12 @@ class Steps:
         self.story: list[str] = []
         self.differences: dict[tuple[str, str], str] = {}
 
-    def both(self, what: str, ask: Any) -> Any:
+    def both(self, what: str, ask: Any, *, corrected: tuple[Any, Any] | None = None) -> Any:
+        """`corrected` is a result of Kafka, and another one that kstore may have in its place."""
         theirs, ours = (side.repeat(lambda side=side: ask(side)) for side in self.sides)
         self.story.append(f"{what}: {theirs}")
+        if (theirs, ours) == corrected:
+            return theirs
         assert ours == theirs, "\n".join([*self.story[-40:], f"kstore: {ours}"])
         kafka, kstore = (side.masked(side.client.last_answer) for side in self.sides)
         if kafka != kstore:
@@ -267,7 +270,9 @@ class Steps:
                 return Code(answer["error_code"]), None, None
             return Code(answer["error_code"]), side.label(answer["producer_id"]), answer["producer_epoch"]
 
-        code, label, epoch = self.both(f"end {producer} {commit} v{version}", ask)
+        # The commit of an aborted transaction is fenced (KAFKA-20785).
+        fenced = ((48, -1, -1), (90, -1, -1)) if commit and version >= 5 else None
+        code, label, epoch = self.both(f"end {producer} {commit} v{version}", ask, corrected=fenced)
         if code == 0 and version >= 5:
             self.producers.append(Identity(producer.transactional_id, label, epoch))
         self.wait_for_markers()
