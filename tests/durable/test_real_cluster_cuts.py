@@ -12,6 +12,7 @@ from benchmarks.cloud_volume.leader_change import FILLER, change_leader
 from benchmarks.side_by_side.cluster import IDS, rotated
 from tests.durable.real_cluster import IS_LONG, real_cluster
 from tests.durable.real_cuts import PARTITIONS, Clients, damage_of
+from tests.judge.java import wait_until
 from tests.marks import amount
 
 pytestmark = [pytest.mark.extended, pytest.mark.fuse, pytest.mark.kafka, pytest.mark.timeout(amount(1200, long=3600))]
@@ -20,6 +21,8 @@ pytestmark = [pytest.mark.extended, pytest.mark.fuse, pytest.mark.kafka, pytest.
 PROGRESS = (1000, 3, 3)
 # Two intact brokers serve all partitions within this time of their registration. A busy machine may need longer.
 RETURN_S = 15
+# A new controller moves leaders back after 5 s, or later on a busy machine, and then every five minutes.
+FIRST_REBALANCE_S = 12
 # A larger step of a clock would end the open transaction.
 CLOCK_ERRORS_MS = (0, 0, -120_000, 30_000)
 
@@ -46,6 +49,11 @@ class Outages:
     def after_truncation(self):
         """Committed records have just taken the offsets of the truncated ones."""
         self._get_in_sync()
+        wait_until(
+            lambda: self._cluster.seconds_since_registration(IDS) > FIRST_REBALANCE_S,
+            timeout=60,
+            what="the first automatic election, which would disturb the change of leader, is over",
+        )
         assert change_leader(self._cluster, "records").truncations
         self._clients.wait_for_progress(self._chance, (100, 0, 0))
         self._cut()
