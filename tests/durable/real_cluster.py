@@ -41,7 +41,7 @@ CONTROLLER_SETTINGS = {
 KRAFT_IDENTITY = ("process.roles", "node.id", "controller.listener.names", "controller.quorum.voters")
 OLDER_COPY = "older copy of the broker's data"
 ALARM = re.compile("lost|missing|stray|damaged|checksum|below the high watermark|journal")
-REGISTERED = re.compile(r"^(?:time=)?(\S+) .*registered, broker=", re.MULTILINE)
+REGISTERED = re.compile(r"^(\S+ \S+) .*registered, broker=", re.MULTILINE)
 
 
 class Broker(KstoreServer):
