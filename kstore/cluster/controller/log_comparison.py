@@ -63,7 +63,7 @@ class LogComparison:
         self._partition = partition
         self._ends = {replica: end for replica, end in ends.items() if end.epoch < partition.leader_epoch}
         self._suspects = isr_integrity(partition, brokers).suspect
-        self._copies = effective_min_isr(min_isr, partition.settled_replica_count)
+        self._copies = effective_min_isr(min_isr, len(partition.replicas))
         self._holders = _holders(partition, self._copies)
         # The holders that have reported their logs, and know of no loss. A leader commits without an added replica.
         self._witnesses = {
@@ -136,11 +136,15 @@ class LogComparison:
 
 
 def _holders(partition: PartitionImage, copies: int) -> frozenset[int]:
-    """The ISR, and the replicas after whose departure it has never had `copies` members."""
+    """The ISR, and the replicas after whose departure it has never had `copies` members.
+
+    An added replica that was never in the ISR has acknowledged nothing.
+    """
     recencies = {replica: isr_recency(partition, replica) for replica in partition.replicas}
     return frozenset(
         replica
         for replica, recency in recencies.items()
+        if recency >= 0 or replica not in partition.adding_replicas
         if sum(other > recency for other in recencies.values()) < max(1, copies)
     )
 

@@ -104,7 +104,7 @@ def test_replica_outside_a_full_isr_is_not_waited_for():
 
 
 def test_added_replica_outside_the_isr_is_no_witness():
-    moving = SHRUNK._replace(replicas=(1, 2, 3, 4), adding_replicas=(2,), former_isr={2: 5, 3: 5, 4: 3})
+    moving = SHRUNK._replace(adding_replicas=(2, 3), former_isr={2: 5, 3: 5})
     assert waits(moving, [1, 2])
 
 
