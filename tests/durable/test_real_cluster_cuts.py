@@ -23,6 +23,8 @@ PROGRESS = (1000, 3, 3)
 RETURN_S = 15
 # A new controller moves leaders back after 5 s, or later on a busy machine, and then every five minutes.
 FIRST_REBALANCE_S = 12
+# The clients refresh their metadata each second.
+NEW_ADDRESS_S = 8
 # A larger step of a clock would end the open transaction.
 CLOCK_ERRORS_MS = (0, 0, -120_000, 30_000)
 
@@ -49,11 +51,7 @@ class Outages:
     def after_truncation(self):
         """Committed records have just taken the offsets of the truncated ones."""
         self._get_in_sync()
-        wait_until(
-            lambda: self._cluster.seconds_since_registration(IDS) > FIRST_REBALANCE_S,
-            timeout=60,
-            what="the first automatic election, which would disturb the change of leader, is over",
-        )
+        self._wait_after_start(IDS, FIRST_REBALANCE_S, "no automatic election can disturb the change of leader")
         assert change_leader(self._cluster, "records").truncations
         self._clients.wait_for_progress(self._chance, (100, 0, 0))
         self._cut()
@@ -75,6 +73,8 @@ class Outages:
             self._start(others[1:])
             self._expect_service(others)
         self._start([lost])
+        # librdkafka keeps the silent address for ever if it still has it when that broker becomes its coordinator.
+        self._wait_after_start([lost], NEW_ADDRESS_S, "the clients know the new address")
 
     def with_emptied_disk(self):
         lost, *_ = self._get_in_sync()
@@ -95,6 +95,9 @@ class Outages:
         self._cut()
         self._cluster.lose_journal(damaged)
         self._start_first(damaged, others)
+
+    def _wait_after_start(self, numbers, seconds, what):
+        wait_until(lambda: self._cluster.seconds_since_registration(numbers) > seconds, timeout=60, what=what)
 
     def _make_progress(self):
         self._clients.wait_for_progress(self._chance, PROGRESS)
@@ -155,6 +158,7 @@ def test_nothing_is_lost_and_no_alarm_is_raised(controller, file_system, tmp_pat
         cluster.create_topic("records", rotated(PARTITIONS), **{"segment.bytes": str(1 << 20)})
         cluster.create_topic("orders", rotated(2))
         clients = Clients(cluster.bootstrap)
+        clients.settings["topic.metadata.refresh.interval.ms"] = 1000
         outages = Outages(cluster, clients, chance)
         with clients.running():
             clients.wait_for_progress(chance, PROGRESS)  # The internal topics exist then.
