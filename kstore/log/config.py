@@ -169,7 +169,7 @@ class LogConfig(NamedTuple):
         return self._replace(**_fields(values)) if values else self
 
     def with_strict_limits(self, set_keys: Container[str]) -> "LogConfig":
-        """Turns `has_strict_limits` on. Somebody has set the topic keys in `set_keys`, so their values stay."""
+        """Returns a copy with strict limits. They do not override the keys in `set_keys`, which the user has set."""
         return self._replace(
             has_strict_limits=True,
             is_segment_bytes_set=self.is_segment_bytes_set or "segment.bytes" in set_keys,
