@@ -74,7 +74,7 @@ def test_longer_log_of_a_former_isr_member_is_kept(empty_zookeeper: ZooKeeper, t
             # There was no other leader in between.
             assert json_at(zk, STATE)["leader_epoch"] == offline["leader_epoch"] + 1
             wait_for_isr(members, "orders", {2, 3})
-        assert "its log is the longest" in controller.log_text()
+        assert "its log is the most complete" in controller.log_text()
         assert not ledger.failed
         assert consumed(members, "orders", 200) == ledger.acknowledged
     finally:
