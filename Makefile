@@ -80,7 +80,8 @@ run: free-port $(VENV)/.cli ## starts a broker: PORT=n DATA=dir
 	@$(BIN)/kstore-server --data-dir "$(patsubst ~/%,$(HOME)/%,$(DATA))" --port $(PORT)
 
 clean: ## removes everything that was built
-	rm -rf build $(VENV) *.egg-info kstore/_native/*.so kstore/_native/*/*.so
+	rm -rf build $(VENV) *.egg-info
+	find kstore -name "*.so" -delete
 
 ### Tests
 
@@ -125,13 +126,13 @@ test-later: judges ## the tests with stored data or certificates, with the clock
 	LD_PRELOAD=$(abspath build/faketime_waits.so) FAKETIME_DONT_FAKE_MONOTONIC=1 FAKETIME_FORCE_MONOTONIC_FIX=0 \
 	    faketime -m -f +$(or $(DAYS),1096)d env $(PARALLEL_PYTEST) $(END_HANGS) $(TESTS)
 
-QUICK_OF_UPPER_LAYERS := tests/server/config tests/server/test_dispatch.py tests/security/test_sasl.py \
+QUICK_OF_UPPER_LAYERS := tests/server/config tests/server/connections tests/server/test_dispatch.py tests/security/test_sasl.py \
     tests/embedded/test_log.py tests/embedded/queues/test_queue.py tests/testing/test_topics.py tests/cli/test_output.py
 
 # The loop while you write code: under a minute, without Kafka or ZooKeeper.
 test-fast: $(VENV)/.test ## quick tests of each package, in under a minute
 	$(BIN)/pytest -q -n 2 --dist worksteal -m "not (full or extended or slow or kafka or kcat or fuse)" \
-	    tests/_native tests/client tests/cluster tests/coordinator tests/golden tests/log/*/ tests/protocol \
+	    tests/_native tests/client tests/cluster tests/common tests/coordinator tests/errors tests/golden tests/log/*/ tests/protocol \
 	    tests/remote tests/replica tests/test_*.py $(QUICK_OF_UPPER_LAYERS)
 
 # The tracked files and Cython's translations, in another directory.
@@ -145,7 +146,8 @@ test-python: ## the tests of the library, the fixtures and TLS on each Python fr
 	for python in $(PYTHONS); do \
 	    copy=build/$$($$python -c 'import sys; print(sys.implementation.cache_tag)') && $(call copy_to,$$copy) && \
 	    $(MAKE) -C $$copy PYTHON=$$python $(VENV)/.test && \
-	    (cd $$copy && $(PARALLEL_PYTEST) -m "not (slow or kafka or kcat)" tests/embedded tests/testing tests/docs/test_readme.py \
+	    (cd $$copy && $(PARALLEL_PYTEST) -m "not (slow or kafka or kcat)" tests/embedded tests/operations \
+	        tests/testing tests/docs/test_readme.py \
 	        tests/docs/test_library.py tests/server/authentication/test_secured_listeners.py tests/server/test_app.py) || exit; \
 	done
 
@@ -281,10 +283,12 @@ sanitize: $(VENV)/.test ## the native code under AddressSanitizer and UBSan
 	    $(BIN)/python -m pytest -n 2 -m "not kafka and not kcat" -p no:cacheprovider -p no:kstore -o timeout=1200 \
 	    -o "pythonpath=$(SANITIZED) ." tests/_native tests/replica tests/log/partition \
 	    tests/embedded/reading tests/embedded/queues tests/embedded/test_arguments.py tests/embedded/test_batch.py \
-	    tests/embedded/shared tests/damage/test_unchecked_bytes.py tests/embedded/verifying tests/cli/repair/test_log_repair.py \
+	    tests/embedded/shared tests/damage/test_unchecked_bytes.py tests/operations/verifying tests/cli/repair/test_log_repair.py \
 	    tests/log/storage/test_writeback.py tests/log/test_zeros_at_the_end.py tests/embedded/test_batch_backlog.py \
 	    tests/embedded/zeros --ignore tests/embedded/zeros/test_disks.py \
-	    tests/server/network/test_event_loop.py \
+	    tests/server/connections tests/server/network/test_event_loop.py tests/server/waiting/test_timers.py \
+	    tests/server/quotas/test_client_quotas_core.py tests/server/test_durations.py tests/server/test_java_hash.py \
+	    tests/log/queues tests/coordinator/test_last_records.py \
 	    tests/remote/test_fuzz.py \
 	    tests/client tests/server/shares tests/server/handlers/test_*fetch*.py tests/server/handlers/test_produce*.py \
 	    tests/coordinator/group/test_*.py tests/server/handlers/test_list_offsets.py tests/fuzz/test_native_loops.py \

@@ -92,7 +92,7 @@ class BuildWithManual(build_py):
 
 
 def native_modules() -> list[Extension]:
-    sources = [str(path.relative_to(ROOT)) for path in sorted(ROOT.glob("kstore/_native/**/*.pyx"))]
+    sources = [str(path.relative_to(ROOT)) for path in sorted(ROOT.glob("kstore/**/*.pyx"))]
     if SHARED_HELPERS:
         sources.append(SHARED_HELPERS.replace(".", "/") + ".c")  # Cython generates it
     return [Extension(source.rsplit(".", 1)[0].replace("/", "."), [source]) for source in sources]

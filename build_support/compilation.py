@@ -69,7 +69,7 @@ class BuildNative(build_ext):
         top = Path("." if self.inplace else self.build_lib).resolve()
         current = {Path(self.get_ext_fullpath(module.name)).resolve() for module in self.extensions}
         suffix = "".join(min(current).suffixes)
-        stale = set(top.glob(f"kstore/_native/**/*{suffix}")) - current
+        stale = set(top.glob(f"kstore/**/*{suffix}")) - current
         stale |= {file for file in top.glob("kstore/**/*.py") if not file.relative_to(top).exists()}
         for file in stale:
             file.unlink()

@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 
-from kstore.config_def import ConfigKey
+from kstore.common.config_def import ConfigKey
 from kstore.log.file_table import FILES, Location
 from kstore.log.topic_keys import BROKER_SYNONYMS, TOPIC_KEYS
 from kstore.model import LONG_MAX

@@ -32,7 +32,7 @@ TOPICS = {
         "Options": "embedded.options.LogOptions embedded.queues.settings.QueueOptions",
         TYPES: """embedded.message.Data embedded.message.Headers times.Time times.Duration
             embedded.reading.isolation.Isolation embedded.options.Reader embedded.reading.views.scan.Offsets
-            embedded.reading.sending.Sent embedded.backups.backup.Path embedded.backups.building.OnProgress""",
+            embedded.reading.sending.Sent operations.backups.backup.Path operations.backups.building.OnProgress""",
         "Errors": """KstoreError ClosedError ForkedError ReentrantCallError ConfigError DirectoryInUseError
             OffsetConflictError CursorError QueueError JobLostError BackupError ForwardError KafkaError
             CorruptRecordError InvalidConfigError KafkaStorageError MessageTooLargeError OffsetOutOfRangeError
@@ -63,7 +63,7 @@ HIDDEN = {
 # These members come first in their class. The others follow in alphabetical order.
 FIRST = ("__init__", "open", "append", "extend", "read", "follow")
 # Attributes that hold a method of another class, and therefore have its signature.
-BORROWED = {"kstore.embedded.aio.log.AsyncBatch.append": "_native.library.batching.BatchCore.append"}
+BORROWED = {"kstore.embedded.aio.log.AsyncBatch.append": "embedded.batch_core.BatchCore.append"}
 # A signature shows the values of other constants, but this name says more than its value.
 NAMED_DEFAULTS = {"BROKER_DEFAULT"}
 ON_NATIVE_BASE = re.compile(r"\s*`\w+Core` has [^.]*\.")

@@ -8,17 +8,17 @@
 
 The layers, lowest first. A layer imports only lower layers (`tests/test_layering.py` checks this):
 
-0. errors, error_names, model, times, clock, config_def, text_file, rate_limited_logger, isolation, patterns, steps,
-   extras, units, local_path, csv_rows, late_imports, _version, _pyinstaller
+0. errors, model, clock, common,
+   _version, _pyinstaller             shared by all layers
 1. `src/`                             C, without Python
-2. _native                            Cython; its packages `network` and `requests` belong to layer 6
+2. _native                            the storage core in Cython: batches, segments, the log's appends, codecs
 3. log, protocol, security            one partition on disk; messages and framing; certificates and logins
 4. replica, coordinator, cluster,
    remote                             leader and high watermark; groups; metadata; formats and rules of tiered storage
 5. client                             requests to other brokers, and to the store of tiered storage
 6. server                             sockets, tasks, timers, request handlers
 7. embedded                           the library in this process
-8. testing                            brokers and clusters for the tests of other programs
+8. operations, testing                backups, forwarding and verifying; brokers for the tests of other programs
 9. cli                                the command line
 
 PYTEST_DONT_REWRITE: without this word pytest warns if a package with a plugin was imported before it.
@@ -26,7 +26,7 @@ PYTEST_DONT_REWRITE: without this word pytest warns if a package with a plugin w
 
 from sys import modules as _modules
 
-from kstore.late_imports import load as _load
+from kstore.common.late_imports import load as _load
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -38,12 +38,8 @@ if TYPE_CHECKING:
     from kstore.embedded.aio.queue import AsyncJob, AsyncQueue
     from kstore.embedded.aio.store import AsyncLogStore, AsyncReadonlyStore
     from kstore.embedded.aio.table import AsyncTable
-    from kstore.embedded.backups.backup import backup
-    from kstore.embedded.backups.building import BackupResult
-    from kstore.embedded.backups.points.restore import RestoreResult, restore
     from kstore.embedded.batch import Batch, Pending
     from kstore.embedded.broker import Broker
-    from kstore.embedded.forwarding.forward import forward
     from kstore.embedded.log import Log
     from kstore.embedded.message import Message
     from kstore.embedded.queues.counting import DelayedJob, QueueCounts
@@ -55,8 +51,6 @@ if TYPE_CHECKING:
     from kstore.embedded.readonly.store import ReadonlyStore
     from kstore.embedded.shared.log import SharedLog
     from kstore.embedded.store import LogStore
-    from kstore.embedded.verifying.findings import Finding
-    from kstore.embedded.verifying.verify import verify
     from kstore.errors import (
         BackupError,
         ClosedError,
@@ -81,6 +75,12 @@ if TYPE_CHECKING:
         TopicAlreadyExistsError,
         UnknownTopicOrPartitionError,
     )
+    from kstore.operations.backups.backup import backup
+    from kstore.operations.backups.building import BackupResult
+    from kstore.operations.backups.points.restore import RestoreResult, restore
+    from kstore.operations.forwarding.forward import forward
+    from kstore.operations.verifying.findings import Finding
+    from kstore.operations.verifying.verify import verify
 
     __version__: str
 
@@ -156,13 +156,13 @@ _MODULES = {
     "AsyncReadonlyLog": "kstore.embedded.aio.log",
     "AsyncReadonlyStore": "kstore.embedded.aio.store",
     "AsyncTable": "kstore.embedded.aio.table",
-    "BackupResult": "kstore.embedded.backups.building",
+    "BackupResult": "kstore.operations.backups.building",
     "Batch": "kstore.embedded.batch",
     "Broker": "kstore.embedded.broker",
     "Cursor": "kstore.embedded.reading.cursor",
     "DelayedJob": "kstore.embedded.queues.counting",
     "FailedJob": "kstore.embedded.queues.queue",
-    "Finding": "kstore.embedded.verifying.findings",
+    "Finding": "kstore.operations.verifying.findings",
     "Job": "kstore.embedded.queues.queue",
     "Log": "kstore.embedded.log",
     "LogStore": "kstore.embedded.store",
@@ -175,14 +175,14 @@ _MODULES = {
     "ReadonlyStore": "kstore.embedded.readonly.store",
     "Record": "kstore._native.batches.record",
     "RecordBatch": "kstore._native.batches.batch",
-    "RestoreResult": "kstore.embedded.backups.points.restore",
+    "RestoreResult": "kstore.operations.backups.points.restore",
     "Scan": "kstore.embedded.reading.views.scan",
     "SharedLog": "kstore.embedded.shared.log",
     "Table": "kstore.embedded.reading.views.table",
-    "backup": "kstore.embedded.backups.backup",
-    "forward": "kstore.embedded.forwarding.forward",
-    "restore": "kstore.embedded.backups.points.restore",
-    "verify": "kstore.embedded.verifying.verify",
+    "backup": "kstore.operations.backups.backup",
+    "forward": "kstore.operations.forwarding.forward",
+    "restore": "kstore.operations.backups.points.restore",
+    "verify": "kstore.operations.verifying.verify",
 }
 
 

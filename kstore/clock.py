@@ -28,7 +28,7 @@ class ManualClock:
 
     def __init__(self, now_ms: "int | datetime" = 1_700_000_000_000) -> None:
         """Creates a clock that shows `now_ms`, which is a datetime or milliseconds since the Unix epoch."""
-        from kstore.times import timestamp_ms_of  # A broker has no need for it.
+        from kstore.common.times import timestamp_ms_of  # A broker has no need for it.
 
         self._now_ms = int(now_ms) if isinstance(now_ms, float) else timestamp_ms_of("now_ms", now_ms)
         self._monotonic_ms = 0
@@ -57,6 +57,6 @@ class ManualClock:
 def _whole(milliseconds: "int | timedelta") -> int:
     if isinstance(milliseconds, int):
         return milliseconds
-    from kstore.times import milliseconds_of
+    from kstore.common.times import milliseconds_of
 
     return round(milliseconds_of("milliseconds", milliseconds))

@@ -1,9 +1,9 @@
 """The log of a coordinator in memory: batches as the broker writes them, loaded as the broker loads them."""
 
 from kstore._native.batches.builder import BatchBuilder
-from kstore._native.requests.markers import marker_batch
 from kstore.coordinator.writes import Marker, ProducerEpoch
 from kstore.server.coordinators.log_replay import new_last_records, replay
+from kstore.server.coordinators.markers import marker_batch
 
 
 class CoordinatorLog:

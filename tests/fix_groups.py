@@ -10,9 +10,9 @@ unless a test holds them or lets them fail.
 from collections.abc import Sequence
 from typing import Any
 
-from kstore._native.groups.offsets import OffsetAndMetadata, OffsetToCommit
 from kstore.coordinator.group.config import GroupConfig, Timing
 from kstore.coordinator.group.decision_context import Metadata
+from kstore.coordinator.group.offsets_core import OffsetAndMetadata, OffsetToCommit
 from kstore.coordinator.group.records import offset_records
 from kstore.coordinator.group.requests import CommitRequest, HeartbeatRequest, JoinRequest, LeavingMember, SyncRequest
 from kstore.coordinator.group.results import Decision, JoinResult, SyncResult

@@ -3,9 +3,9 @@
 from prometheus_client import generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
+from kstore.common.steps import finish
 from kstore.server.metrics import broker_metrics
 from kstore.server.metrics.page import Series, write_page
-from kstore.steps import finish
 
 
 def collect(context, listeners):

@@ -11,7 +11,7 @@ import pytest
 
 from tests.judge.home import REPOSITORY
 
-NATIVE = REPOSITORY / "kstore" / "_native"
+KSTORE = REPOSITORY / "kstore"
 CLASS = re.compile(r"^(?:cdef )?class (\w+)(?:\((\w+)\))?:\n((?:(?: .*)?\n)*)", re.MULTILINE)
 MEMBER = re.compile(r"^    (?:c?p?def) (?:[^=(\n]*?[ *])?(\w+(?:, \w+)*)(?:\(|$|  #)", re.MULTILINE)
 # Users of the library see these in their editors.
@@ -29,11 +29,13 @@ SUBCLASS_SECTION = "    # The steps that "
 def native_classes():
     """Class -> its base, and the members that its `.pyx`, `.pxd` and `.pyi` files declare."""
     bases, members = {}, {}
-    for file in NATIVE.rglob("*.p[xy][dx]"):
+    for file in KSTORE.rglob("*.p[xy][dx]"):
         for name, base, body in CLASS.findall(file.read_text()):
             bases[name] = base
             members.setdefault(name, set()).update(each for found in MEMBER.findall(body) for each in found.split(", "))
-    for file in NATIVE.rglob("*.pyi"):
+    for file in KSTORE.rglob("*.pyi"):
+        if not file.with_suffix(".pyx").exists():
+            continue
         for node in ast.parse(file.read_text()).body:
             if isinstance(node, ast.ClassDef):
                 methods = (each.name for each in node.body if isinstance(each, ast.FunctionDef))
@@ -60,7 +62,7 @@ def undeclared_calls(source):
     return found | {f"handler.{each}" for each in re.findall(r"\bhandler\.(\w+)\(", source) if each not in of_handlers}
 
 
-@pytest.mark.parametrize("file", sorted(NATIVE.rglob("*.pyx")), ids=lambda file: str(file.relative_to(NATIVE)))
+@pytest.mark.parametrize("file", sorted(KSTORE.rglob("*.pyx")), ids=lambda file: str(file.relative_to(KSTORE)))
 def test_each_call_of_a_subclass_is_declared(file):
     assert undeclared_calls(file.read_text()) == set()
 
@@ -93,7 +95,7 @@ def misplaced_texts(stub):
     return found - PUBLIC
 
 
-@pytest.mark.parametrize("file", sorted(NATIVE.rglob("*.pyx")), ids=lambda file: str(file.relative_to(NATIVE)))
+@pytest.mark.parametrize("file", sorted(KSTORE.rglob("*.pyx")), ids=lambda file: str(file.relative_to(KSTORE)))
 def test_documentation_is_in_the_module_and_not_in_its_stub(file):
     source = file.read_text()
     assert source.startswith('"""')

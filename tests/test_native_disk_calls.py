@@ -9,7 +9,7 @@ DISK_CALL = re.compile(
     r"|posix_f\w+|p(read|write)\w*|f(data)?sync|ftruncate|fstat|sendfile|unlink|close(?=\(\S*fd\)))\("
 )
 # The packages that a broker uses.
-PACKAGES = ("storage", "log", "replica", "requests", "network")
+PACKAGES = ("_native/storage", "_native/log", "replica", "server")
 
 
 def disk_calls(path: Path) -> Iterator[tuple[str, bool]]:
@@ -24,7 +24,7 @@ def disk_calls(path: Path) -> Iterator[tuple[str, bool]]:
 
 
 def test_native_disk_calls_release_the_gil() -> None:
-    native = Path(__file__).parents[2] / "kstore" / "_native"
-    calls = dict(call for name in PACKAGES for path in (native / name).glob("*.pyx") for call in disk_calls(path))
+    kstore = Path(__file__).parents[1] / "kstore"
+    calls = dict(call for name in PACKAGES for path in (kstore / name).rglob("*.pyx") for call in disk_calls(path))
     assert len(calls) > 20
     assert [place for place, is_released in calls.items() if not is_released] == []

@@ -10,8 +10,8 @@ from itertools import cycle
 from typing import Any, NamedTuple
 
 from benchmarks.growth.site import PATIENCE_S
-from kstore.error_names import error_name
 from kstore.errors import NONE
+from kstore.errors.names import error_name
 from kstore.protocol.api_keys import Api, api_name
 from kstore.protocol.headers import has_tagged_response_header
 from kstore.protocol.messages import schema

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from kstore._native.batches.builder import BatchBuilder
-from kstore._native.groups.offsets import OffsetToCommit
 from kstore.coordinator.group.config import GroupConfig
+from kstore.coordinator.group.offsets_core import OffsetToCommit
 from kstore.coordinator.group.requests import CommitRequest, JoinRequest, SyncRequest
 from kstore.coordinator.group.results import Decision, JoinResult, SyncResult
 from kstore.coordinator.group.shard import GroupShard

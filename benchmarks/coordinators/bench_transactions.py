@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from kstore._native.partition_set import PartitionSet
 from kstore.coordinator.transaction.config import TransactionConfig
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.transaction.requests import InitRequest
 from kstore.coordinator.transaction.shard import TransactionShard
 from kstore.coordinator.transaction.transaction import Decision

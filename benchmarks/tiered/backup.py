@@ -26,9 +26,9 @@ from benchmarks.report import verdict
 from benchmarks.runner import say
 from benchmarks.tiered.relay import Relay
 from benchmarks.tools.forward import cpu_s
-from kstore.embedded.backups.points.history import History
-from kstore.embedded.backups.points.layout import DATA, POINTS
-from kstore.embedded.backups.points.running import Run
+from kstore.operations.backups.points.history import History
+from kstore.operations.backups.points.layout import DATA, POINTS
+from kstore.operations.backups.points.running import Run
 from tests.fix_minio import Minio, client_environment
 from tests.judge.java import wait_until
 from tests.judge.kstore import KstoreServer

@@ -14,8 +14,8 @@ from struct import Struct
 from typing import Any, NamedTuple
 
 from kstore._native.compression_types import GZIP, LZ4, NONE, SNAPPY, ZSTD
+from kstore.common.late_imports import load
 from kstore.errors import UnsupportedCompressionTypeError
-from kstore.late_imports import load
 
 Buffer = bytes | bytearray | memoryview
 Compress = Callable[[Buffer], bytes]

@@ -35,8 +35,8 @@ from kstore._native.libkstore cimport (
 from kstore._native.compression import XERIAL_HEADER
 from kstore._native.compression_types import COMPRESSION_NAMES, GZIP, LZ4, NONE, SNAPPY, ZSTD
 from kstore._native.heap import keep_freed_pieces
+from kstore.common.late_imports import load
 from kstore.errors import DecompressionError, DecompressionLimitError, UnsupportedCompressionTypeError
-from kstore.late_imports import load
 
 cdef extern from "Python.h":
     ctypedef struct PyVarObject

@@ -21,18 +21,18 @@ from functools import partial
 from struct import Struct
 from typing import TYPE_CHECKING, Self, TypeAlias, cast
 
-from kstore._native.codec.client_connection import Requester, SeriesCore
 from kstore._native.codec.follower_fetch import FollowerFetchRequest
 from kstore._native.system import calls
 from kstore._native.system_clock import LoopTime
 from kstore.client.addresses import open_any
 from kstore.client.connection import ClientConnection, Response
+from kstore.client.connection_core import Requester, SeriesCore
 from kstore.client.identity import CheckPeer
 from kstore.cluster.image import BrokerEndpoint
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import BrokerUnreachableError, KstoreError, SaslAuthenticationError
 from kstore.errors.frames import drop_frames
 from kstore.protocol.schema import Message, RequestMessage, ResponseType
-from kstore.rate_limited_logger import RateLimitedLogger
 
 if TYPE_CHECKING:
     from kstore.security.client_security import ClientSecurity

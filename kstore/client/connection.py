@@ -1,12 +1,12 @@
 """Encodes requests to a broker and decodes its responses with the message tables, without the socket.
 
-`_native/codec/client_connection.pyx` has the frames, the receive buffer, and the Fetch responses of a follower.
+`connection_core.pyx` has the frames, the receive buffer, and the Fetch responses of a follower.
 """
 
 from typing import Any, TypeAlias
 
-from kstore._native.codec.client_connection import ClientConnectionCore, RequestKind
-from kstore._native.receive_buffer import ReceiveBuffer
+from kstore.client.connection_core import ClientConnectionCore, RequestKind
+from kstore.client.receive_buffer import ReceiveBuffer
 from kstore.errors import UnsupportedVersionError
 from kstore.protocol.api_keys import Api
 from kstore.protocol.framing import frame_size

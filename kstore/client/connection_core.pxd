@@ -1,7 +1,7 @@
 from libc.stdint cimport int32_t
 
-from kstore._native.receive_buffer cimport ReceiveBuffer
 from kstore._native.system_clock cimport LoopTime
+from kstore.client.receive_buffer cimport ReceiveBuffer
 
 
 cdef class RequestKind:

@@ -3,9 +3,9 @@ from collections.abc import Callable
 from typing import Any
 
 from kstore._native.codec.follower_fetch import FollowerFetchRequest
-from kstore._native.receive_buffer import ReceiveBuffer
 from kstore._native.system_clock import LoopTime
 from kstore.client.connection import Response
+from kstore.client.receive_buffer import ReceiveBuffer
 from kstore.protocol.schema import Message
 
 MAX_FETCH: int
@@ -39,7 +39,7 @@ class ClientConnectionCore:
     def receive_buffer(self) -> memoryview: ...
     def bytes_received(self, count: int) -> list[Any]: ...
 
-    # The steps that `ClientConnection` in `client/connection.py` adds:
+    # The steps that `ClientConnection` in `connection.py` adds:
 
     @abstractmethod
     def request_kind(self, api_key: int, version: int) -> RequestKind:

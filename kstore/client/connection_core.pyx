@@ -1,4 +1,4 @@
-"""The frames of a connection to another broker, without the socket. `client/connection.py` adds the message tables.
+"""The frames of a connection to another broker, without the socket. `connection.py` adds the message tables.
 
 Responses arrive in the order of their requests, each with the correlation id of its request. Anything else ends the
 connection.
@@ -17,7 +17,7 @@ from kstore._native.buffer cimport load_u32, store_u32
 from kstore._native.codec.follower_fetch cimport FollowerFetchRequest, decode_fetch_response
 from kstore._native.codec.produce_fetch cimport FETCH_KEY
 from kstore._native.lists cimport push, take
-from kstore._native.receive_buffer cimport ReceiveBuffer
+from kstore.client.receive_buffer cimport ReceiveBuffer
 
 from kstore.errors import InvalidRequestError
 
@@ -84,7 +84,7 @@ cdef class Requester:
 
 
 cdef class SeriesCore:
-    """Requests of which each is sent as soon as the one before has its response (`client/broker_client.py`)."""
+    """Requests of which each is sent as soon as the one before has its response (`broker_client.py`)."""
 
 
 cdef class ClientConnectionCore:

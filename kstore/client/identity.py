@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable
 from typing import Protocol
 
 from kstore.cluster.image import BROKER_RESOURCE
-from kstore.error_names import error_codes
 from kstore.errors import InvalidRequestError, RebootstrapRequiredError, UnsupportedVersionError
+from kstore.errors.names import error_codes
 from kstore.protocol.messages.api_versions import ApiVersionsRequest
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest
 from kstore.protocol.messages.fetch import FetchRequest

@@ -3,8 +3,8 @@
 import math
 from collections.abc import Mapping
 
-from kstore.error_names import error_name
 from kstore.errors import NONE, SaslAuthenticationError
+from kstore.errors.names import error_name
 from kstore.protocol.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
 from kstore.protocol.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
 from kstore.protocol.schema import RequestMessage

@@ -12,7 +12,7 @@ import threading
 import time
 from concurrent.futures import Future
 
-from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.common.rate_limited_logger import RateLimitedLogger
 
 rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=60)
 

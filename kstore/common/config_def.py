@@ -17,9 +17,9 @@ from functools import lru_cache
 from string import whitespace
 from typing import Any, NamedTuple, TypeAlias, cast
 
+from kstore.common.late_imports import load
 from kstore.errors import InvalidConfigError
 from kstore.errors.kafka_words import worded
-from kstore.late_imports import load
 
 ConfigValue: TypeAlias = str | int | float | bool | list[str] | None
 # The value of a known key. The key fixes its type, which type checkers cannot see.

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain, dropwhile
 from typing import NamedTuple
 
-from kstore.text_file import TooLongError
+from kstore.common.text_file import TooLongError
 
 DELIMITERS = ",;\t|"
 QUOTED = re.compile(r'"[^"]*"')

@@ -4,7 +4,7 @@ import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.common.rate_limited_logger import RateLimitedLogger
 
 failures = RateLimitedLogger(logging.getLogger(__name__))
 

@@ -30,11 +30,12 @@ from typing import Any, Self
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.compression_types import NONE
-from kstore._native.library.batching import BatchCore, Filling, PendingCore
-from kstore._native.library.encoder import Encoder
 from kstore._native.monitor import Monitor
 from kstore._native.signals import uninterrupted
 from kstore._native.system import calls
+from kstore.common.times import Duration, seconds_of
+from kstore.embedded.batch_core import BatchCore, Filling, PendingCore
+from kstore.embedded.encoder import Encoder
 from kstore.embedded.process.exiting import is_in_exit_hook
 from kstore.embedded.process.green_threads import has_green_threads
 from kstore.embedded.process.guard import Guard
@@ -42,7 +43,6 @@ from kstore.embedded.process.threads import fail_exit, is_exiting, join, note_pr
 from kstore.errors import KstoreError, MessageTooLargeError, ReentrantCallError
 from kstore.log.partition.append import AppendRules
 from kstore.replica.partition import Partition
-from kstore.times import Duration, seconds_of
 
 logger = logging.getLogger(__name__)
 

@@ -4,12 +4,12 @@ from datetime import timedelta
 from typing import final
 
 from kstore._native.batches.builder import BatchBuilder
-from kstore._native.library.encoder import Encoder
+from kstore.common.times import Time
 from kstore.embedded.batch import Pending
+from kstore.embedded.encoder import Encoder
 from kstore.embedded.message import Data, Headers
 from kstore.log.partition.append import AppendRules
 from kstore.replica.partition import Partition
-from kstore.times import Time
 
 @final
 class Filling:
@@ -59,7 +59,7 @@ class BatchCore:
         started.
         """
 
-    # The steps that `Batch` in `embedded/batch.py` adds:
+    # The steps that `Batch` in `batch.py` adds:
 
     @abstractmethod
     def _check_size(self, alone: BatchBuilder) -> None:

@@ -1,4 +1,4 @@
-"""Adds records to batches. `embedded/batch.py` explains the fields, and has the rare steps and the writer.
+"""Adds records to batches. `batch.py` explains the fields, and has the rare steps and the writer.
 
 No lock is taken. From the look at `_filling` to the added record no Python code runs and no container is allocated, so
 the thread keeps the GIL.
@@ -11,15 +11,15 @@ from cpython.ref cimport Py_REFCNT
 from libc.stdint cimport int64_t, uint64_t
 
 from kstore._native.batches.builder cimport BatchBuilder, HeldValues
-from kstore._native.library.encoder cimport Encoder, bytes_of, header_pairs
 from kstore._native.log.append_rules cimport AppendRulesCore
 from kstore._native.monitor cimport Monitor
-from kstore._native.replica.partition cimport PartitionCore
+from kstore.embedded.encoder cimport Encoder, bytes_of, header_pairs
+from kstore.replica.partition_core cimport PartitionCore
 
 import time
 
-from kstore._native.library.encoder import delayed_headers
 from kstore._native.monitor import notice_fork
+from kstore.embedded.encoder import delayed_headers
 
 # Maximum size of a record without key, value and headers, and of a header without name and value: lengths, timestamp
 # and offset (DefaultRecord.java).

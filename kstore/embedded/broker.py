@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, cast
 from kstore.clock import Clock
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TopicSize, delete_topics
+from kstore.common.times import Time
 from kstore.embedded.broker_host import BrokerHost
 from kstore.embedded.log import Log, OpenLogs
 from kstore.embedded.options import OptionValue, codec, require_options, topic_configs
@@ -28,7 +29,6 @@ from kstore.protocol.schema import Message
 from kstore.replica.partition import Partition
 from kstore.server.app import App
 from kstore.server.config.config_keys import durable_override
-from kstore.times import Time
 
 if TYPE_CHECKING:
     from typing import Unpack

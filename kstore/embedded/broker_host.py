@@ -18,18 +18,17 @@ import uvloop
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
-from kstore._native.library.host import check_next_offset
-from kstore._native.library.lookup import Place
-from kstore._native.requests.purgatory import FetchPurgatory
 from kstore._native.signals import uninterrupted
 from kstore._native.system import calls
 from kstore.embedded.compacting import Compacting
 from kstore.embedded.host import wait_for_record
+from kstore.embedded.host_core import check_next_offset
 from kstore.embedded.process.descriptors import MAX_UNFLUSHED_SEGMENTS, limit_read_files
 from kstore.embedded.process.green_threads import refuse_green_threads
 from kstore.embedded.process.guard import Guard
 from kstore.embedded.process.late_logging import avoid_lock_of_logging
 from kstore.embedded.process.wakeup import Wakeup
+from kstore.embedded.reading.lookup import Place
 from kstore.embedded.topic_truncation import TopicTruncation
 from kstore.embedded.truncating import Truncation
 from kstore.errors import ClosedError, UnknownTopicOrPartitionError
@@ -41,6 +40,7 @@ from kstore.server.app import App
 from kstore.server.backends.standalone.topics import Topics
 from kstore.server.descriptors import raise_descriptor_limit
 from kstore.server.lazy_threads import LazyThreads
+from kstore.server.waiting.purgatory_core import FetchPurgatory
 
 logger = logging.getLogger(__name__)
 

@@ -4,8 +4,8 @@ from functools import cache
 from typing import TYPE_CHECKING
 
 from kstore.clock import Clock
+from kstore.common.late_imports import load
 from kstore.errors import InvalidConfigError, KafkaStorageError, UnknownTopicOrPartitionError
-from kstore.late_imports import load
 from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import Work
 from kstore.log.dirs.manager import LogManager

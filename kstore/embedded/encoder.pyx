@@ -19,7 +19,7 @@ import warnings
 from collections.abc import Iterable, Mapping
 
 from kstore._native.system_clock import SystemClock
-from kstore.times import MILLISECOND, timedelta, timestamp_ms_of
+from kstore.common.times import MILLISECOND, timedelta, timestamp_ms_of
 
 # The header with the time from which a queue hands a record out, as decimal milliseconds since 1970.
 NOT_BEFORE = "kstore.not_before"

@@ -18,17 +18,17 @@ from typing import Protocol, TypeVar
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
-from kstore._native.library.directory_locks import UnflushedMarks
-from kstore._native.library.host import HostCore
-from kstore._native.library.lookup import Place
 from kstore._native.log.flush import Scope
 from kstore._native.storage.file_records import FileRecords
 from kstore.clock import Clock
 from kstore.embedded.compacting import Compacting, import_cleaner
+from kstore.embedded.host_core import HostCore
+from kstore.embedded.paths.directory_locks import UnflushedMarks
 from kstore.embedded.process.closing import close_all
 from kstore.embedded.process.descriptors import MAX_UNFLUSHED_SEGMENTS
 from kstore.embedded.process.late_logging import log_after_steps
 from kstore.embedded.process.wakeup import Wakeup
+from kstore.embedded.reading.lookup import Place
 from kstore.embedded.tending import MaintenanceThread, Tending
 from kstore.embedded.truncating import Truncation
 from kstore.errors import (

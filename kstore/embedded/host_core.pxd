@@ -1,10 +1,10 @@
 from libc.stdint cimport int64_t
 
 from kstore._native.batches.builder cimport BatchBuilder
-from kstore._native.library.lookup cimport Place
 from kstore._native.log.log cimport LogAppendInfo
 from kstore._native.monitor cimport Monitor
-from kstore._native.replica.partition cimport PartitionCore
+from kstore.embedded.reading.lookup cimport Place
+from kstore.replica.partition_core cimport PartitionCore
 
 
 cdef class HostCore(Monitor):

@@ -3,10 +3,10 @@ from collections.abc import Callable
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
-from kstore._native.library.directory_locks import UnflushedMarks
-from kstore._native.library.lookup import Place
 from kstore._native.log.log import FetchData
 from kstore._native.monitor import Monitor
+from kstore.embedded.paths.directory_locks import UnflushedMarks
+from kstore.embedded.reading.lookup import Place
 from kstore.log.partition.append import LogAppendInfo
 from kstore.replica.partition import Partition
 
@@ -41,7 +41,7 @@ class HostCore(Monitor):
     ) -> LogAppendInfo: ...
     def find_record(self, partition: Partition, offset: int, place: Place | None = None) -> Record | None: ...
 
-    # The steps that `LocalHost` in `embedded/host.py` adds:
+    # The steps that `LocalHost` in `host.py` adds:
 
     @abstractmethod
     def check_partition(self, partition: Partition) -> None:

@@ -1,12 +1,9 @@
-"""Appends and single reads of the partitions behind one lock. `embedded/host.py` explains the fields."""
+"""Appends and single reads of the partitions behind one lock. `host.py` explains the fields."""
 
 from libc.stdint cimport int64_t, uint8_t
 
 from kstore._native.batches.batch cimport RecordBatch
 from kstore._native.batches.builder cimport BatchBuilder
-from kstore._native.library.built_check cimport check_built
-from kstore._native.library.lookup cimport OWN_FILE, Place, Search, finder, new_search
-from kstore._native.library.read_ahead cimport block_of
 from kstore._native.libkstore cimport (
     KS_BATCH_LAST_OFFSET_DELTA,
     KS_BATCH_MAX_TIMESTAMP,
@@ -17,11 +14,14 @@ from kstore._native.log.append_rules cimport CheckedBatch
 from kstore._native.log.log cimport LogAppendInfo, LogCore
 from kstore._native.log.segment cimport SegmentCore
 from kstore._native.monitor cimport Monitor
-from kstore._native.replica.leader cimport LeaderCore
-from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.storage.file cimport FileHandle
 from kstore._native.storage.file_records cimport FileRecords
 from kstore._native.storage.index cimport OffsetIndex
+from kstore.embedded.built_check cimport check_built
+from kstore.embedded.reading.lookup cimport OWN_FILE, Place, Search, finder, new_search
+from kstore.embedded.reading.read_ahead cimport block_of
+from kstore.replica.leader_core cimport LeaderCore
+from kstore.replica.partition_core cimport PartitionCore
 
 from kstore._native.log.append_rules import CLIENT
 from kstore._native.log.log import HIGH_WATERMARK

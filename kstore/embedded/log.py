@@ -9,7 +9,7 @@ belong together are appended with `extend` as one batch. After a crash, the log 
 
 A short program spends most of its time on imports, so `open` imports only the modules that its options need. Appends,
 flushes, reads, deletions and `close` must not import others: they may run in a signal handler, at the exit, or after
-the program has given up its permissions. The imports that remain use `kstore.late_imports`.
+the program has given up its permissions. The imports that remain use `kstore.common.late_imports`.
 """
 
 import os
@@ -21,13 +21,14 @@ from weakref import ref
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
-from kstore._native.library.lookup import Place
 from kstore._native.log.log import LOG_END
 from kstore._native.monitor import Monitor
 from kstore._native.signals import uninterrupted
 from kstore._native.storage.file_records import FileSlice
 from kstore._native.storage.writeback import start_writeback
 from kstore.clock import Clock
+from kstore.common.late_imports import load
+from kstore.common.times import Duration, seconds_of
 from kstore.embedded.batch import Batch
 from kstore.embedded.compacting import import_cleaner
 from kstore.embedded.host import Host, LocalHost, has_too_many_rolled, read_with_warmup
@@ -40,12 +41,12 @@ from kstore.embedded.queues.queue_source import QueueSource
 from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.reading.isolation import FindCommitted, VisibleRange
 from kstore.embedded.reading.key_condition import KeyCondition, OutdatedError
+from kstore.embedded.reading.lookup import Place
 from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
 from kstore.embedded.single import open_single
 from kstore.embedded.truncating import Truncation
 from kstore.embedded.writable import AppendBatch, UnflushedWrites, WritableLog, has_ended
 from kstore.errors import ClosedError, DirectoryInUseError, KafkaStorageError, NotCachedError
-from kstore.late_imports import load
 from kstore.log.cleaner import deleted_head
 from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import LogStartsWork
@@ -55,7 +56,6 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.model import LONG_MAX
 from kstore.replica.partition import Partition
-from kstore.times import Duration, seconds_of
 
 if TYPE_CHECKING:
     from typing import Unpack

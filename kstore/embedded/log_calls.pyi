@@ -2,11 +2,11 @@ from datetime import timedelta
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
-from kstore._native.library.encoder import Encoder
-from kstore._native.library.lookup import Place
+from kstore.common.times import Time
+from kstore.embedded.encoder import Encoder
 from kstore.embedded.message import Data, Headers
+from kstore.embedded.reading.lookup import Place
 from kstore.replica.partition import Partition
-from kstore.times import Time
 
 class LogCallsCore:
     _encoder: Encoder
@@ -43,7 +43,7 @@ class LogCallsCore:
         damaged.
         """
 
-    # The steps that `Log` in `embedded/log.py` adds or inherits:
+    # The steps that `Log` in `log.py` adds or inherits:
 
     def _append_batch(self, data: bytearray, now_ms: int, expected_offset: int | None, builder: BatchBuilder) -> int:
         """Appends the batch that `builder` has built, and returns its first offset."""

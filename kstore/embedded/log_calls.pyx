@@ -1,14 +1,14 @@
-"""The two methods of `Log` that a program calls for each record. `embedded/log.py` has all others."""
+"""The two methods of `Log` that a program calls for each record. `log.py` has all others."""
 
 cimport cython
 from libc.stdint cimport INT64_MAX, int64_t
 
 from kstore._native.batches.builder cimport BatchBuilder
-from kstore._native.library.encoder cimport Encoder
-from kstore._native.library.host cimport HostCore
-from kstore._native.replica.partition cimport PartitionCore
+from kstore.embedded.encoder cimport Encoder
+from kstore.embedded.host_core cimport HostCore
+from kstore.replica.partition_core cimport PartitionCore
 
-from kstore._native.library.encoder import delayed_headers
+from kstore.embedded.encoder import delayed_headers
 
 cdef object MAX_OFFSET = INT64_MAX
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
-from kstore.times import Time
+from kstore.common.times import Time
 
 if TYPE_CHECKING:
     from typing_extensions import Buffer

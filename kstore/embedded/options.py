@@ -12,12 +12,12 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, TypeAlias, TypedDict
 
 from kstore._native.compression_types import COMPRESSION_NAMES
-from kstore.config_def import ConfigValue
+from kstore.common.config_def import ConfigValue
+from kstore.common.late_imports import load
+from kstore.common.times import MILLISECOND
 from kstore.errors import InvalidConfigError
-from kstore.late_imports import load
 from kstore.log.config import SAFE_COMPACTION_LAG_MS, LogConfig
 from kstore.log.topic_keys import TOPIC_KEYS, require_same_settings, validate
-from kstore.times import MILLISECOND
 
 if TYPE_CHECKING:
     from kstore.cluster.image import ClusterImage

@@ -3,7 +3,7 @@
 So records with the same key are in the same partition, whether this library or a Java producer writes them.
 """
 
-from kstore._native.library.encoder import bytes_of
+from kstore.embedded.encoder import bytes_of
 
 SEED = 0x9747B28C
 MULTIPLIER = 0x5BD1E995

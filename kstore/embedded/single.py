@@ -15,6 +15,7 @@ from contextlib import ExitStack
 
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
+from kstore.common.late_imports import load
 from kstore.embedded.host import LocalHost
 from kstore.embedded.options import OptionValue, log_config, topic_configs, warn_of_large_segments
 from kstore.embedded.paths.directories import refuse_foreign_folders
@@ -22,7 +23,6 @@ from kstore.embedded.paths.home import MEMORY, expand_home
 from kstore.embedded.process.closing import take
 from kstore.embedded.process.descriptors import limit_read_files
 from kstore.errors import ConfigError, KafkaStorageError
-from kstore.late_imports import load
 from kstore.log.dirs.contents import SINGLE_LOG
 from kstore.log.dirs.manager import LogManager
 from kstore.log.file_table import META_PROPERTIES

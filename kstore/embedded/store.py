@@ -11,13 +11,14 @@ from contextlib import ExitStack, suppress
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, cast, overload
 
-from kstore._native.requests.purgatory import FetchPurgatory
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
 from kstore.cluster import tiered
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION, MetadataLog, SnapshotWrite
 from kstore.cluster.topic_changes import TopicSize, config_records, delete_topics, grow_topic
+from kstore.common.late_imports import load
+from kstore.common.times import Time
 from kstore.embedded.host import LocalHost
 from kstore.embedded.log import Log, OpenLogs
 from kstore.embedded.metadata_creation import create_metadata, partitions_without_metadata
@@ -42,7 +43,6 @@ from kstore.embedded.store_config import own_config, with_broker_defaults
 from kstore.embedded.topic_truncation import TopicTruncation
 from kstore.embedded.truncating import Truncation
 from kstore.errors import ConfigError, InvalidConfigError, InvalidPartitionsError, KstoreError
-from kstore.late_imports import load
 from kstore.log.dirs.background_work import Work
 from kstore.log.dirs.contents import has_partition, partitions_in
 from kstore.log.dirs.manager import LogManager
@@ -60,7 +60,7 @@ from kstore.server.metadata.catalog import Decision, log_config, reconfigured_pa
 from kstore.server.metadata.lost_logs import log_lost, lost_logs
 from kstore.server.waiting.effects import Effects
 from kstore.server.waiting.purgatory import DeletePurgatory, ProducePurgatory
-from kstore.times import Time
+from kstore.server.waiting.purgatory_core import FetchPurgatory
 
 if TYPE_CHECKING:
     from typing import Unpack

@@ -8,8 +8,8 @@ The store then rolls, compacts and drops tombstones no earlier than without thos
 from typing import cast
 
 from kstore.cluster.image import BROKER_RESOURCE, ClusterImage
+from kstore.common.late_imports import load
 from kstore.embedded.standalone import config_of
-from kstore.late_imports import load
 from kstore.log.topic_keys import BROKER_SYNONYMS
 from kstore.server.config.config_keys import KAFKAS_DEFAULTS
 from kstore.server.config.server_config import ServerConfig

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from kstore._native.monitor import Monitor
 from kstore.clock import Clock
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.embedded.compacting import Compacting
 from kstore.embedded.process.guard import Guard
 from kstore.embedded.process.threads import is_exiting, is_in_exit_hook, is_in_signal_handler, join, start_thread
@@ -21,7 +22,6 @@ from kstore.log.dirs.background_work import FlushWork, Work
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import LONG_MAX
-from kstore.rate_limited_logger import RateLimitedLogger
 
 if TYPE_CHECKING:
     from kstore.log.cleaner.cleaner import CleaningWork

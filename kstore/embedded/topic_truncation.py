@@ -13,13 +13,13 @@ from contextlib import ExitStack
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.checks.sound_part import sound_part
-from kstore._native.groups.last_records import KeptRecord
-from kstore._native.groups.offsets import OffsetAndMetadata
 from kstore._native.log.flush import Scope
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.other_directories import listed
 from kstore.cluster.standalone_election import claim
+from kstore.coordinator.group.offsets_core import OffsetAndMetadata
 from kstore.coordinator.group.records import OffsetKey, offset_records, read_key, read_offset_value
+from kstore.coordinator.last_records import KeptRecord
 from kstore.coordinator.share_state import records as share_records
 from kstore.coordinator.share_state.state import ShareState
 from kstore.coordinator.writes import Record

@@ -13,26 +13,26 @@ from weakref import ref
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
 from kstore._native.compression_types import GZIP, PRODUCER_COMPRESSION
-from kstore._native.library.encoder import Encoder
-from kstore._native.library.log_calls import LogCallsCore
 from kstore._native.monitor import Monitor
 from kstore._native.storage.new_files import open_file
+from kstore.common.late_imports import load
+from kstore.common.rate_limited_logger import RateLimitedLogger
+from kstore.common.times import Duration, milliseconds_of
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
+from kstore.embedded.encoder import Encoder
+from kstore.embedded.log_calls import LogCallsCore
 from kstore.embedded.message import Data, Message
 from kstore.embedded.options import Reader
 from kstore.embedded.process.closing import Closable, Parts
 from kstore.embedded.queues.queue_source import QueueSource
 from kstore.embedded.reading.arguments import offset_of
 from kstore.errors import ClosedError, KafkaStorageError, MessageTooLargeError, RecordListTooLargeError
-from kstore.late_imports import load
 from kstore.log.config import LogConfig
 from kstore.log.partition.append import AppendRules
 from kstore.log.storage.disk_space import NO_SPACE, FileSystemSize
 from kstore.log.storage.reader_files import find_readers, sync_readers
 from kstore.model import LONG_MAX
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.partition import Partition
-from kstore.times import Duration, milliseconds_of
 
 if TYPE_CHECKING:
     from kstore.embedded.queues.finished import NamedReaders

@@ -14,7 +14,7 @@ from kstore.log.topic_keys import TOPIC_KEYS
 from kstore.model import LONG_MAX
 
 if TYPE_CHECKING:
-    from kstore.config_def import ConfigValue
+    from kstore.common.config_def import ConfigValue
 
 # The default `max.compaction.lag.ms` of the library and of the broker. Kafka has no limit, so the deleted values of a
 # compacted log that changes little stay in its files for ever.

@@ -8,7 +8,7 @@ and of the broker's keys the first that is set (ServerTopicConfigSynonyms.java).
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 
-from kstore.config_def import ConfigKey, ConfigValue
+from kstore.common.config_def import ConfigKey, ConfigValue
 from kstore.errors import InvalidConfigError, TopicAlreadyExistsError
 from kstore.errors.kafka_words import worded
 

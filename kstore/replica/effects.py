@@ -3,9 +3,9 @@
 `server/waiting/effects.py` is the one place that reacts to them.
 """
 
-from kstore._native.replica.leader import HighWatermarkAdvanced
-from kstore._native.replica.offset_effects import LowWatermarkMoved, RecordsAppended
 from kstore.model import TopicPartition
+from kstore.replica.leader_core import HighWatermarkAdvanced
+from kstore.replica.offset_effects import LowWatermarkMoved, RecordsAppended
 
 
 class PartitionEffect:

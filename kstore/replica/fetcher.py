@@ -1,4 +1,4 @@
-"""Fetching from one leader, without I/O of its own. `_native/replica/fetcher.pyx` has the work of every request.
+"""Fetching from one leader, without I/O of its own. `fetcher_core.pyx` has the work of every request.
 
 All that is known of a fetched partition is in its `PartitionFetchState`, and ends with it. A response only counts for
 partitions that have not changed since the request: the same leader epoch and the same offset (rules no-later-epoch and
@@ -20,9 +20,8 @@ from typing import NamedTuple
 
 from kstore._native.batches.batch import iter_batches
 from kstore._native.codec.follower_fetch import FetchedPartition
-from kstore._native.replica.fetcher import FetcherCore, FollowerSession, Need, PartitionFetchState
-from kstore._native.replica.leader import NEVER_MS, HighWatermarkAdvanced
-from kstore.error_names import error_codes, error_name
+from kstore.common.rate_limited_logger import RateLimitedLogger
+from kstore.common.steps import Steps
 from kstore.errors import (
     NONE,
     CorruptRecordError,
@@ -33,20 +32,21 @@ from kstore.errors import (
     OffsetOutOfRangeError,
     UnsupportedForMessageFormatError,
 )
+from kstore.errors.names import error_codes, error_name
 from kstore.log.partition.damage import UnexpectedAppendOffsetError
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.log.storage.log_dir import LogDir
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from kstore.protocol.messages.fetch import FetchResponse
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.backlog import estimate_backlog
 from kstore.replica.effects import NO_EFFECTS, Effect
+from kstore.replica.fetcher_core import FetcherCore, FollowerSession, Need, PartitionFetchState
+from kstore.replica.leader_core import NEVER_MS, HighWatermarkAdvanced
 from kstore.replica.one_source import CopyDroppedError, end_copy, is_copying, note_compaction, prepare_copy
 from kstore.replica.partition import Partition
 from kstore.replica.suspicions import AfterGap, FirstOfEpoch, Suspicion
 from kstore.replica.throttle import ReplicationQuotas
-from kstore.steps import Steps
 
 logger = logging.getLogger(__name__)
 

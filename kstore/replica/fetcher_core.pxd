@@ -10,7 +10,7 @@ from kstore._native.codec.follower_fetch cimport (
 )
 from kstore._native.log.appends cimport MAX_APPENDS
 from kstore._native.log.log cimport Append
-from kstore._native.replica.partition cimport PartitionCore
+from kstore.replica.partition_core cimport PartitionCore
 
 # The work that a partition needs from the fetcher's caller. A state has a set of these bits.
 cpdef enum Need:

@@ -76,7 +76,7 @@ class FetcherCore:
         self, partition: Partition, state: PartitionFetchState, data: FetchedPartition, now_ms: int, monotonic_ms: int
     ) -> bool: ...
 
-    # The steps that `Fetcher` in `replica/fetcher.py` adds:
+    # The steps that `Fetcher` in `fetcher.py` adds:
 
     @abstractmethod
     def stays_behind(self, partition: Partition, state: PartitionFetchState) -> bool:

@@ -4,7 +4,7 @@ A request names only the partitions that changed. A response only counts for par
 request: the same leader epoch and the same offset (rule no-later-epoch). Its appends have three passes, as those of
 a Produce request.
 
-`replica/fetcher.py` explains the fields, and has the rare steps: errors, truncation, throttles and waits for the disk.
+`fetcher.py` explains the fields, and has the rare steps: errors, truncation, throttles and waits for the disk.
 """
 
 cimport cython
@@ -26,12 +26,12 @@ from kstore._native.libkstore cimport KS_BATCH_HEADER_SIZE, KS_BATCH_LEADER_EPOC
 from kstore._native.lists cimport keep_spare, push, shorten, take_spare
 from kstore._native.log.appends cimport MAX_APPENDS, write_and_finish
 from kstore._native.log.log cimport LogCore
-from kstore._native.replica.partition cimport PartitionCore
-from kstore._native.replica.prefetch cimport PREFETCHED, prefetch, prefetch_appends, prefetch_partitions
+from kstore.replica.partition_core cimport PartitionCore
+from kstore.replica.prefetch cimport PREFETCHED, prefetch, prefetch_appends, prefetch_partitions
 
-from kstore._native.replica.leader import NEVER_MS
 from kstore.errors import FetchSessionIdNotFoundError
 from kstore.model import ZERO_UUID
+from kstore.replica.leader_core import NEVER_MS
 
 cpdef enum:
     # How often the log starts are checked: retention moves them, and the leader has to know (rule offset-order).

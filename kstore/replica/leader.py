@@ -1,13 +1,12 @@
 """The leader of one partition during one leader epoch, and its changes of the ISR (Partition.scala).
 
-`LeaderCore` (`_native/replica/leader.pyx`) appends, records the fetches of followers and raises the high watermark.
+`LeaderCore` (`leader_core.pyx`) appends, records the fetches of followers and raises the high watermark.
 """
 
 import logging
 from collections.abc import Container
 
-from kstore._native.replica.leader import NO_BROKER_EPOCH, LeaderCore, ReplicaState
-from kstore.error_names import error_codes
+from kstore.errors.names import error_codes
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import ZERO_UUID
 from kstore.replica.effects import (
@@ -16,6 +15,7 @@ from kstore.replica.effects import (
     IsrProposed,
 )
 from kstore.replica.isr import Committed, PendingExpand, PendingShrink
+from kstore.replica.leader_core import NO_BROKER_EPOCH, LeaderCore, ReplicaState
 from kstore.replica.move import NO_MOVE, Move
 
 logger = logging.getLogger(__name__)

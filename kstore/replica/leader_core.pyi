@@ -60,7 +60,7 @@ class LeaderCore:
         monotonic_ms: int,
     ) -> tuple[Effect, ...]: ...
 
-    # The steps that `Leader` in `replica/leader.py` adds:
+    # The steps that `Leader` in `leader.py` adds:
 
     @abstractmethod
     def _maybe_expand_isr(self, replica_id: int) -> tuple[Effect, ...]:

@@ -3,7 +3,7 @@
 The high watermark is the smallest log end of the maximal ISR (rules new-leader-watermark, maximal-isr and
 min-isr-commit). The leader's own log end counts at once. A follower's log end is the offset that it last fetched from.
 
-`replica/leader.py` explains the fields, and has the changes of the ISR.
+`leader.py` explains the fields, and has the changes of the ISR.
 """
 
 cimport cython
@@ -13,8 +13,8 @@ from kstore._native.log.log cimport LogAppendInfo, LogCore
 
 from types import MappingProxyType
 
-from kstore._native.replica.offset_effects import LowWatermarkMoved, RecordsAppended
 from kstore.errors import NotEnoughReplicasError, NotLeaderOrFollowerError, UnknownLeaderEpochError
+from kstore.replica.offset_effects import LowWatermarkMoved, RecordsAppended
 
 NEVER_MS = -(1 << 62)
 NO_BROKER_EPOCH = -1

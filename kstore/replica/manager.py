@@ -9,7 +9,6 @@ rely on that.
 import logging
 from collections.abc import Callable, Iterable, Iterator
 
-from kstore._native.replica.leader import FollowerTraffic
 from kstore.errors import KafkaError, KafkaStorageError, NotLeaderOrFollowerError, UnknownTopicOrPartitionError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
@@ -18,6 +17,7 @@ from kstore.model import NO_LEADER, TopicPartition
 from kstore.replica.effects import NO_EFFECTS, Effect, TieredTopicDeleted
 from kstore.replica.full_replicas import FullReplicas
 from kstore.replica.leader import LAG_TIME_MAX_MS
+from kstore.replica.leader_core import FollowerTraffic
 from kstore.replica.move import NO_MOVE, Move
 from kstore.replica.partition import Partition
 from kstore.replica.refused_batches import RefusedBatches

@@ -1,4 +1,4 @@
-"""The effects that appends and fetches return. `leader.pyx` and `kstore/replica/effects.py` have the others."""
+"""The effects that appends and fetches return. `leader_core.pyx` and `kstore/replica/effects.py` have the others."""
 
 from typing import NamedTuple
 

@@ -1,6 +1,6 @@
 """One partition on this broker: its log, and its role as leader or follower (Partition.scala).
 
-`PartitionCore` (`_native/replica/partition.pyx`) appends in both roles, and checks the leader epoch of requests.
+`PartitionCore` (`partition_core.pyx`) appends in both roles, and checks the leader epoch of requests.
 """
 
 import logging
@@ -9,8 +9,6 @@ from collections.abc import Collection, Container
 from contextlib import suppress
 
 from kstore._native.log.flush import Scope
-from kstore._native.replica.leader import HighWatermarkAdvanced, effective_min_isr
-from kstore._native.replica.partition import PartitionCore
 from kstore.errors import (
     KafkaError,
     KafkaStorageError,
@@ -43,7 +41,9 @@ from kstore.replica.effects import (
     LogStartAdvanced,
 )
 from kstore.replica.leader import LAG_TIME_MAX_MS, NO_EPOCH, Leader
+from kstore.replica.leader_core import HighWatermarkAdvanced, effective_min_isr
 from kstore.replica.move import NO_MOVE, Move
+from kstore.replica.partition_core import PartitionCore
 from kstore.replica.truncation import restart_at_first_batch, truncation_offset
 
 logger = logging.getLogger(__name__)
@@ -296,7 +296,7 @@ class Partition(PartitionCore):
         The latest offset is the last committed one for consumers, and the log end for followers: a follower that
         truncated its log to the high watermark could never catch up.
 
-        `find_ends` in `_native/requests/list_offsets.pyx` answers most questions for an end itself. A new
+        `find_ends` in `server/handlers/list_offsets_core.pyx` answers most questions for an end itself. A new
         reason for a refusal belongs into its `is_ordinary` too.
         """
         self.check_can_read(current_leader_epoch, leader_only=replica_id != DEBUGGING_CONSUMER)

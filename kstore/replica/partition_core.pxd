@@ -1,7 +1,7 @@
 from libc.stdint cimport int32_t, int64_t
 
 from kstore._native.log.log cimport Append, LogCore
-from kstore._native.replica.leader cimport LeaderCore
+from kstore.replica.leader_core cimport LeaderCore
 
 
 cdef class ArchiveCore:
@@ -24,11 +24,12 @@ cdef class PartitionCore:
     cdef public int32_t leader_id
     cdef public int32_t leader_epoch
     cdef public bint awaits_epoch
-    # The other brokers whose replica is on a full disk, or None if there are none (`replica/full_replicas.py`).
+    # The other brokers whose replica is on a full disk, or None if there are none (`full_replicas.py`).
     cdef public frozenset full_replicas
     # The `since_epoch` of this broker's last terms as the leader -> the high watermark at their end. None at first.
     cdef dict ended_terms
-    # The requests that wait for its records, and for its high watermark. `requests/effects.pyx` sets and reads them.
+    # The requests that wait for its records, and for its high watermark. `server/waiting/effects_core.pyx` sets and
+    # reads them.
     cdef object readers
     cdef object writers
 

@@ -49,7 +49,7 @@ class PartitionCore:
     def epoch_end_offset(self, epoch: int, current_leader_epoch: int, replica_id: int = -1) -> EpochEndOffset: ...
     def diverging_epoch(self, fetch_offset: int, last_fetched_epoch: int) -> EpochEndOffset | None: ...
 
-    # The steps that `Partition` in `replica/partition.py` adds:
+    # The steps that `Partition` in `partition.py` adds:
 
     @abstractmethod
     def restart_log_for(self, error: KafkaError, leader_start_offset: int, now_ms: int) -> bool:

@@ -1,14 +1,14 @@
 """Appends to one partition in the role that this broker has, and the checks before a read (Partition.scala).
 
 Requests carry the leader epoch that their sender knows. A request with another epoch is refused before anything is read
-(rule epoch-fencing, KIP-320). `replica/partition.py` explains the fields, and has the changes of the role.
+(rule epoch-fencing, KIP-320). `partition.py` explains the fields, and has the changes of the role.
 """
 
 from libc.stdint cimport int32_t, int64_t
 
 from kstore._native.log.fields cimport DiskSpaceCore
 from kstore._native.log.log cimport Append, LogCore
-from kstore._native.replica.leader cimport LeaderCore
+from kstore.replica.leader_core cimport LeaderCore
 
 from kstore import model
 from kstore._native.log.append_rules import CLIENT, COORDINATOR

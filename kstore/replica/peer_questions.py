@@ -22,8 +22,8 @@ from collections.abc import Mapping
 
 from kstore._native.batches.batch import HEADER_SIZE, RecordBatch, iter_batches
 from kstore._native.checks.sound_part import sound_part
-from kstore.error_names import error_codes
 from kstore.errors import UnknownServerError
+from kstore.errors.names import error_codes
 from kstore.model import BEYOND_LOG_END, EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_UUID, TopicPartition
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse

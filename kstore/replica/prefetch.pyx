@@ -13,10 +13,10 @@ from kstore._native.log.log cimport LogCore
 from kstore._native.log.producers cimport ProducerEntry, ProducerStateCore
 from kstore._native.log.recent_records cimport LogTail
 from kstore._native.log.segment cimport SegmentCore
-from kstore._native.replica.leader cimport LeaderCore, ReplicaState
-from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.storage.file_records cimport FileRecords
 from kstore._native.storage.index cimport OffsetIndex, TimeIndex
+from kstore.replica.leader_core cimport LeaderCore, ReplicaState
+from kstore.replica.partition_core cimport PartitionCore
 
 cdef enum:
     # Enough for the first fields of an object.

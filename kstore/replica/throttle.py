@@ -8,8 +8,8 @@ quota. Unlike in Kafka, the traffic of in-sync replicas does not count, because 
 
 from collections import deque
 
-from kstore._native.replica.leader import NEVER_MS
 from kstore.model import LONG_MAX
+from kstore.replica.leader_core import NEVER_MS
 from kstore.replica.partition import Partition
 
 UNLIMITED = LONG_MAX

@@ -15,8 +15,8 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from kstore.common.text_file import EncodingError, decode_text
 from kstore.errors import ConfigError
-from kstore.text_file import EncodingError, decode_text
 
 LOGIN_FILE = "java.security.auth.login.config"
 PLAIN_MODULE = "org.apache.kafka.common.security.plain.PlainLoginModule"

@@ -16,10 +16,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
+from kstore.common.text_file import IS_UTF16, UTF16_MARKS
 from kstore.errors import ConfigError
 from kstore.security import jks
 from kstore.security.certificate import Certificate, parse_certificate
-from kstore.text_file import IS_UTF16, UTF16_MARKS
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes

@@ -13,14 +13,14 @@ from kstore.cluster.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE
 from kstore.cluster.tiered import check_turning_off
 from kstore.cluster.topic_changes import TooManyRecordsError, check_size, config_records
 from kstore.cluster.topic_names import validate_topic_name
-from kstore.config_def import ConfigKey
+from kstore.common.config_def import ConfigKey
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import ConfigError, InvalidRequestError, KafkaError, UnknownTopicOrPartitionError
 from kstore.errors.frames import drop_frames
 from kstore.errors.kafka_words import worded
 from kstore.log.topic_keys import TOPIC_KEYS
 from kstore.protocol.messages.metadata_records import ConfigRecord
 from kstore.protocol.schema import Message
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.config.config_keys import find_broker_key
 from kstore.server.config.dynamic_config import (
     changes_between,

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING, TypeGuard
 
-from kstore.isolation import isolated
+from kstore.common.isolation import isolated
 from kstore.log.cleaner.cleaner import CleaningWork
 from kstore.log.dirs.background_work import FlushWork, RetentionWork, Work
 from kstore.log.dirs.space_check import SpaceCheck

@@ -1,4 +1,4 @@
-"""The field of the broker's context that requests read and that changes. `server/core_context.py` has the others."""
+"""The field of the broker's context that requests read and that changes. `core_context.py` has the others."""
 
 
 cdef class ContextCore:

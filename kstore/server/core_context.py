@@ -4,12 +4,12 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING
 
-from kstore._native.durations import Durations
-from kstore._native.requests.context import ContextCore
 from kstore.clock import Clock
 from kstore.replica.manager import ReplicaManager
 from kstore.server.config.endpoints import Endpoint
 from kstore.server.config.server_config import ServerConfig
+from kstore.server.context_fields import ContextCore
+from kstore.server.durations import Durations
 from kstore.server.lazy_threads import LazyThreads
 from kstore.server.metadata.backend import MetadataBackend
 from kstore.server.metadata.catalog import Catalog
@@ -28,9 +28,9 @@ from kstore.server.waiting.log_starts import LogStarts
 from kstore.server.waiting.loop_relief import LoopRelief
 
 if TYPE_CHECKING:
-    from kstore._native.network.poller import Poller
     from kstore.security.client_security import ClientSecurity
     from kstore.server.authentication.secured_listeners import SecuredListeners
+    from kstore.server.connections.poller import Poller
     from kstore.server.other_brokers import OtherBrokers
 
 

@@ -9,14 +9,14 @@ import logging
 from collections.abc import Callable
 from importlib import import_module
 
-from kstore._native.network.connection import Request
-from kstore._native.requests.dispatcher import DispatcherCore
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import ClusterAuthorizationError, InvalidRequestError, UnsupportedVersionError
 from kstore.protocol.api_keys import Api, api_name
 from kstore.protocol.messages import schema
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.apis import CLUSTER_APIS, QUESTIONS
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
+from kstore.server.dispatch_core import DispatcherCore
 from kstore.server.network.inter_broker_listener import require_broker
 from kstore.server.network.old_clients import unsupported_version
 from kstore.server.responses.failure import failure_response, reason_to_close

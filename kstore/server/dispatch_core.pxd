@@ -1,5 +1,5 @@
-from kstore._native.network.connection cimport Handler
-from kstore._native.requests.effects cimport EffectsCore
+from kstore.server.connections.connection cimport Handler
+from kstore.server.waiting.effects_core cimport EffectsCore
 
 
 cdef class DispatcherCore(Handler):

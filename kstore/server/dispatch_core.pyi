@@ -2,8 +2,8 @@ from abc import abstractmethod
 from collections.abc import Callable
 from typing import Any
 
-from kstore._native.network.connection import Request
 from kstore.errors import InvalidRequestError
+from kstore.server.connections.connection import Request
 
 class DispatcherCore:
     def __init__(self, context: object) -> None: ...
@@ -11,7 +11,7 @@ class DispatcherCore:
     def context(self) -> Any: ...
     def __call__(self, request: Request) -> object: ...
 
-    # The steps that `Dispatcher` in `server/dispatch.py` adds:
+    # The steps that `Dispatcher` in `dispatch.py` adds:
 
     @abstractmethod
     def load(self, api_key: int) -> tuple[Callable[..., object], int, int, bool]:

@@ -1,10 +1,10 @@
-"""Calls the handler of each request. `server/dispatch.py` says which handlers there are."""
+"""Calls the handler of each request. `dispatch.py` says which handlers there are."""
 
 cimport cython
 
 from kstore._native.codec.produce_fetch cimport API_VERSIONS_KEY
-from kstore._native.network.connection cimport Handler, Request, is_native, pass_to
-from kstore._native.requests.effects cimport EffectsCore
+from kstore.server.connections.connection cimport Handler, Request, is_native, pass_to
+from kstore.server.waiting.effects_core cimport EffectsCore
 
 from kstore.errors import InvalidRequestError
 

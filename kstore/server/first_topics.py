@@ -7,9 +7,9 @@ from collections.abc import Mapping
 
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TopicSize
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import ConfigError, KafkaError, NotControllerError
 from kstore.protocol.schema import Message
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.context import Context
 
 log = logging.getLogger(__name__)

@@ -13,8 +13,8 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from kstore import __version__
+from kstore.common.local_path import local_path
 from kstore.errors import ConfigError, KstoreError
-from kstore.local_path import local_path
 from kstore.server.config.config_keys import durable_override, without_secrets
 from kstore.server.config.safe_defaults import SAFE_DEFAULTS
 from kstore.server.config.server_config import ServerConfig
@@ -121,13 +121,13 @@ def metrics_address(text: str) -> tuple[str, int]:
 
 
 def scrub_rate(text: str) -> int:
-    from kstore.units import parse_rate
+    from kstore.common.units import parse_rate
 
     return 0 if text in ("0", "off") else parse_rate(text, "; 0 turns the scrub off")
 
 
 def scrub_interval_ms(text: str) -> int:
-    from kstore.units import duration_ms_of
+    from kstore.common.units import duration_ms_of
 
     if (interval_ms := duration_ms_of(text) or 0) < 1000:
         raise argparse.ArgumentTypeError(f"{text!r} is not a time of at least a second, such as 12h or 7d")

@@ -7,9 +7,9 @@ from contextlib import suppress
 from itertools import count
 from typing import NamedTuple
 
-from kstore._native.partition_set import PartitionSet
 from kstore.client.broker_client import CONNECT_TIMEOUT_S, BrokerClient, NewClient
 from kstore.cluster.image import BrokerEndpoint
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import NONE, BrokerUnreachableError, CoordinatorNotAvailableError, InvalidRequestError, error_of
 from kstore.model import NO_LEADER, TopicPartition

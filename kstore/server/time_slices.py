@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from typing import TypeVar
 from weakref import WeakValueDictionary
 
-from kstore.steps import Steps
+from kstore.common.steps import Steps
 
 Item = TypeVar("Item")
 Value = TypeVar("Value")

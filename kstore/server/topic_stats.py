@@ -2,7 +2,7 @@
 
 from operator import attrgetter
 
-from kstore._native.requests.traffic import TopicTraffic
+from kstore.server.traffic import TopicTraffic
 
 COUNTERS = ("messages_in", "bytes_in", "bytes_out", "produces", "failed_produces", "fetches", "failed_fetches")
 

@@ -1,4 +1,4 @@
-"""The counters that each produce and fetch updates. `server/topic_stats.py` has them by topic."""
+"""The counters that each produce and fetch updates. `topic_stats.py` has them by topic."""
 
 cimport cython
 

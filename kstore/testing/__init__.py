@@ -12,7 +12,7 @@ ephemeral, web, control_api, pytest_plugin.
 
 from importlib import import_module
 
-from kstore.late_imports import load
+from kstore.common.late_imports import load
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

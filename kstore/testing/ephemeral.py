@@ -11,8 +11,8 @@ from functools import cache, cached_property
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
 
+from kstore.common.late_imports import load
 from kstore.errors import ClosedError
-from kstore.late_imports import load
 from kstore.model import TopicPartition
 from kstore.testing.child.forwarding import forwarded
 from kstore.testing.child.process import ChildObject, create_in_child

@@ -5,7 +5,6 @@ import socket
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
-from kstore._native.network.connection import Request
 from kstore._native.system import calls
 from kstore.cluster.image import ClusterImage
 from kstore.embedded.broker_host import BrokerHost
@@ -14,6 +13,7 @@ from kstore.embedded.standalone import config_of
 from kstore.errors import ClosedError, ConfigError
 from kstore.server.app import App
 from kstore.server.config.endpoints import Endpoint, parse_endpoints
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.testing.settings import LOOPBACK, WILDCARDS
 

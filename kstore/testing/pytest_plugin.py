@@ -13,7 +13,7 @@ import pytest
 import kstore
 import kstore.testing.child
 from kstore import testing
-from kstore.late_imports import load
+from kstore.common.late_imports import load
 
 if TYPE_CHECKING:
     from kstore.testing.ephemeral import Ephemeral, EphemeralBroker, EphemeralCluster

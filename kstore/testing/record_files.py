@@ -6,9 +6,9 @@ import warnings
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from kstore.csv_rows import Layout, Spelling, read_rows
+from kstore.common.csv_rows import Layout, Spelling, read_rows
+from kstore.common.text_file import text_lines
 from kstore.testing.records import TopicRecord
-from kstore.text_file import text_lines
 
 JSON_SUFFIXES, CSV_SUFFIXES = (".jsonl", ".ndjson"), (".csv", ".tsv")
 SPELLING = Spelling("delimiter=", "columns=", "has_header=True")

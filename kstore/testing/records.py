@@ -10,8 +10,8 @@ from typing import Any, NamedTuple, cast
 from uuid import UUID
 
 from kstore._native.batches.record import Record
+from kstore.common.times import timestamp_ms_of
 from kstore.embedded.message import Message
-from kstore.times import timestamp_ms_of
 
 # These are stored as their text, and within JSON as a string.
 TEXT_TYPES = date | time | Decimal | UUID

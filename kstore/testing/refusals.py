@@ -8,8 +8,8 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
-from kstore.error_names import error_codes, error_name
 from kstore.errors.kafka_words import own_words
+from kstore.errors.names import error_codes, error_name
 from kstore.protocol.api_keys import Api, api_name
 
 MAX_KEPT, MAX_SHOWN = 1000, 5

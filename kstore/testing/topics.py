@@ -144,7 +144,7 @@ class TopicHelpers(Forwarding):
         """
         from pathlib import Path
 
-        from kstore.csv_rows import Layout
+        from kstore.common.csv_rows import Layout
         from kstore.testing.record_files import SPELLING, read_records
 
         layout = Layout(SPELLING, delimiter, columns, has_header)

@@ -3,8 +3,8 @@
 import pytest
 
 from kstore._native.batches.builder import BatchBuilder
-from kstore._native.codec.client_connection import RequestKind
-from kstore._native.java_hash import partition_for
+from kstore.client.connection_core import RequestKind
+from kstore.server.java_hash import partition_for
 
 
 @pytest.mark.parametrize("record", [(), (0,), (0, b"key"), (0, b"key", b"value", (), "more")])

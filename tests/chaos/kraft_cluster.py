@@ -8,8 +8,8 @@ from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.metadata_log.metadata_follower import MetadataFollower
 from kstore.cluster.registrations import registrations
+from kstore.common.steps import finish
 from kstore.model import TopicPartition
-from kstore.steps import finish
 from tests.chaos.cluster import Broker, Cluster, State, UnknownError, eventually
 from tests.judge.home import KAFKA_4
 from tests.judge.kafka import KafkaBroker

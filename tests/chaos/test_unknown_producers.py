@@ -8,8 +8,8 @@ import pytest
 from confluent_kafka import ElectionType
 from confluent_kafka.admin import AdminClient
 
-from kstore._native.replica.leader import FAILED_LEADER_MS
 from kstore.errors import NONE, NotLeaderOrFollowerError
+from kstore.replica.leader_core import FAILED_LEADER_MS
 from tests.chaos.cluster import Cluster, eventually
 from tests.chaos.kraft_cluster import KraftCluster
 from tests.chaos.zookeeper_cluster import ZooKeeperCluster

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from kstore.times import timestamp_text
+from kstore.common.times import timestamp_text
 from tests.cli.run import commit
 from tests.judge.java import wait_until
 

@@ -10,8 +10,8 @@ from confluent_kafka import Producer, TopicPartition
 
 from kstore.cli.main import build_parser
 from kstore.cli.terminal.habits import parse
+from kstore.common.units import without_units
 from kstore.testing import TopicRecord
-from kstore.units import without_units
 from tests.cli.run import commit
 from tests.testing.helpers import member
 

@@ -1,4 +1,4 @@
-"""`kstore log verify` prints the findings of the library. `tests/embedded/verifying` tests the checks themselves."""
+"""`kstore log verify` prints the findings of the library. `tests/operations/verifying` tests the checks themselves."""
 
 import re
 from pathlib import Path
@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 import kstore as library
-from kstore.embedded.verifying.findings import CHANGED
-from kstore.embedded.verifying.partition_check import PartitionCheck
+from kstore.operations.verifying.findings import CHANGED
+from kstore.operations.verifying.partition_check import PartitionCheck
 from tests.cli.run import Kstore, Ran
-from tests.embedded.verifying.test_checks import DAMAGE, rewrite, segments, write_directory
 from tests.log.build import batch
+from tests.operations.verifying.test_checks import DAMAGE, rewrite, segments, write_directory
 
 
 def codes(ran: Ran, severity: str = "damage") -> list[str]:
@@ -100,7 +100,7 @@ def test_read_error_is_not_damage(kstore: Kstore, data: Path, monkeypatch: pytes
     def refuse(*arguments: object) -> None:
         raise OSError(5, "Input/output error", str(segments(data)[0]))
 
-    monkeypatch.setattr("kstore.embedded.verifying.segment_check.walk", refuse)
+    monkeypatch.setattr("kstore.operations.verifying.segment_check.walk", refuse)
     ran = kstore("log", "verify", data)
     assert ran.status == 2
     assert ran.err == f"kstore: {segments(data)[0]}: Input/output error\n"

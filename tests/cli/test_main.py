@@ -13,8 +13,8 @@ import pytest
 from kstore.cli.main import build_parser, main
 from kstore.cli.terminal import habits
 from kstore.cli.terminal.output import Column, count_text, print_table
-from kstore.times import timestamp_text
-from kstore.units import size_text
+from kstore.common.times import timestamp_text
+from kstore.common.units import size_text
 from tests.cli.run import Kstore
 
 

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from kstore._native.codec.client_connection import BUFFER_SIZE, MAX_OTHER
 from kstore._native.codec.follower_fetch import FollowerFetchRequest
 from kstore.client.connection import ClientConnection
+from kstore.client.connection_core import BUFFER_SIZE, MAX_OTHER
 from kstore.errors import InvalidRequestError
 from kstore.protocol.headers import decode_request_header, encode_response_header
 from kstore.protocol.messages.controlled_shutdown import ControlledShutdownRequest, ControlledShutdownResponse

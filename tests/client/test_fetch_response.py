@@ -4,9 +4,9 @@ import random
 
 import pytest
 
-from kstore._native.codec.client_connection import BUFFER_SIZE
 from kstore._native.codec.follower_fetch import FollowerFetchRequest, FollowerFetchResponse, decode_fetch_response
 from kstore.client.connection import ClientConnection
+from kstore.client.connection_core import BUFFER_SIZE
 from kstore.errors import InvalidRequestError
 from kstore.protocol.headers import decode_request_header, encode_response_header
 from kstore.protocol.messages.fetch import FetchResponse

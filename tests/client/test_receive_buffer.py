@@ -2,7 +2,7 @@
 
 import pytest
 
-from kstore._native.receive_buffer import ReceiveBuffer
+from kstore.client.receive_buffer import ReceiveBuffer
 
 
 def test_it_is_written_and_read_through_views() -> None:

@@ -13,7 +13,7 @@ from kstore.cluster.metadata_log.metadata_log import MetadataLog
 from kstore.cluster.records import ImageBuilder
 from kstore.cluster.stored_config import exact_value, is_portable, make_portable
 from kstore.cluster.topic_changes import rewritten_configs
-from kstore.config_def import ConfigKey
+from kstore.common.config_def import ConfigKey
 from kstore.log.dirs.meta_properties import read_meta_properties
 from kstore.log.topic_keys import TOPIC_KEYS
 from kstore.protocol.messages.metadata_records import ConfigRecord, FeatureLevelRecord, decode_record, encode_record

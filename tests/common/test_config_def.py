@@ -2,7 +2,7 @@
 
 import pytest
 
-from kstore.config_def import ConfigKey, ConfigValue, is_kafka_version, java_double
+from kstore.common.config_def import ConfigKey, ConfigValue, is_kafka_version, java_double
 from kstore.errors import InvalidConfigError
 
 

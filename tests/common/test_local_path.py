@@ -4,8 +4,8 @@ import os
 import pytest
 
 from kstore.cli.server import main as server_main
+from kstore.common.local_path import local_path
 from kstore.errors import ConfigError
-from kstore.local_path import local_path
 from kstore.server.config.server_config import ServerConfig
 from tests.cli.run import Kstore
 

@@ -4,8 +4,8 @@ import logging
 
 import pytest
 
-from kstore import rate_limited_logger
-from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.common import rate_limited_logger
+from kstore.common.rate_limited_logger import RateLimitedLogger
 
 
 def test_similar_lines_are_left_out_and_counted(

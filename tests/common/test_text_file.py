@@ -5,7 +5,7 @@ import io
 
 import pytest
 
-from kstore.text_file import EncodingError, decode_text, read_lines, text_lines
+from kstore.common.text_file import EncodingError, decode_text, read_lines, text_lines
 
 TEXT = "key=värde\r\nmore=日本\r\n"
 SAVED = {

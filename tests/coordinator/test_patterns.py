@@ -5,7 +5,7 @@ from itertools import product
 
 import pytest
 
-from kstore.patterns import compile_pattern
+from kstore.coordinator.patterns import compile_pattern
 
 TEXTS = [
     start + "".join(letters)

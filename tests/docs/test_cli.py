@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from kstore.embedded.verifying import findings
+from kstore.operations.verifying import findings
 from tests.docs.test_readme import commands
 from tests.fix_kstore import StartKstore
 

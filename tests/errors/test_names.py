@@ -5,8 +5,8 @@ from inspect import getmembers, isclass
 import pytest
 
 from kstore import errors
-from kstore.error_names import ERROR_CODES, ERROR_NAMES, error_codes, error_name
 from kstore.errors import error_of
+from kstore.errors.names import ERROR_CODES, ERROR_NAMES, error_codes, error_name
 
 CODES = sorted({kind.code for _, kind in getmembers(errors, isclass) if hasattr(kind, "code")})
 

@@ -8,12 +8,11 @@ from unittest.mock import MagicMock
 import pytest
 
 from kstore._native.checks.sound_part import sound_part
-from kstore._native.groups.offsets import OffsetAndMetadata, commit_results, new_entries, offsets_to_commit
 from kstore._native.log.replay import SegmentRecovery, replay_producers
 from kstore._native.log.segment import SegmentCore
-from kstore._native.requests.list_offsets import find_ends, repeated_partitions
 from kstore._native.storage.file_records import FileRecords
 from kstore.coordinator.group.offsets import GroupOffsets
+from kstore.coordinator.group.offsets_core import OffsetAndMetadata, commit_results, new_entries, offsets_to_commit
 from kstore.coordinator.group.records import offset_records, read_key, read_offset_value
 from kstore.coordinator.group.topics import Topic, Topics
 from kstore.errors import InvalidRequestError, KafkaError
@@ -24,6 +23,7 @@ from kstore.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCo
 from kstore.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from kstore.server.coordinators.log_replay import new_last_records
 from kstore.server.handlers.list_offsets import End
+from kstore.server.handlers.list_offsets_core import find_ends, repeated_partitions
 from kstore.server.handlers.offset_commit import TopicResult
 from tests.fix_coordinator_log import CoordinatorLog
 from tests.fix_groups import offset_record

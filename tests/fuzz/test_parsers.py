@@ -26,7 +26,6 @@ from kstore._native.codec.follower_fetch import FOLLOWER_FETCH_VERSION, decode_f
 from kstore._native.codec.produce_fetch import decode_fetch, decode_produce
 from kstore._native.compression import compress
 from kstore._native.decompression import decompress
-from kstore._native.groups.offsets import OffsetAndMetadata
 from kstore._native.log.producers import BatchMetadata, ProducerEntry
 from kstore.client.connection import ClientConnection
 from kstore.cluster.image import ClusterImage
@@ -34,6 +33,7 @@ from kstore.cluster.metadata_log.quorum_state import read_quorum_state
 from kstore.cluster.records import ImageBuilder
 from kstore.coordinator.group.classic.records import group_record
 from kstore.coordinator.group.config import GroupConfig
+from kstore.coordinator.group.offsets_core import OffsetAndMetadata
 from kstore.coordinator.group.shard import GroupShard
 from kstore.errors import (
     ConfigError,

@@ -11,10 +11,10 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, Topi
 from confluent_kafka.admin import AdminClient, NewTopic
 
 import kstore
-from kstore._native.java_hash import partition_for
 from kstore.coordinator.group.classic.records import StoredGroup, group_record
 from kstore.coordinator.group.records import GroupKey, read_key
 from kstore.model import GROUPS_TOPIC
+from kstore.server.java_hash import partition_for
 from tests.fix_broker import LIKE_KAFKA
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore

@@ -8,7 +8,7 @@ from zipfile import ZipFile
 
 import pytest
 
-from kstore.error_names import error_name
+from kstore.errors.names import error_name
 from kstore.log.topic_keys import TOPIC_KEYS
 from kstore.protocol.messages.metadata_records import RECORD_TYPES
 from kstore.server.apis import APIS

@@ -20,13 +20,13 @@ from pathlib import Path
 
 import pytest
 
-from kstore.embedded.verifying.directory_check import DirectoriesCheck
-from kstore.embedded.verifying.findings import Findings
-from kstore.embedded.verifying.progress import SilentProgress
 from kstore.errors import ConfigError
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.directory import DAMAGED_SUFFIX
+from kstore.operations.verifying.directory_check import DirectoriesCheck
+from kstore.operations.verifying.findings import Findings
+from kstore.operations.verifying.progress import SilentProgress
 from tests.log.build import NOW, TP, append, batch, content
 from tests.log.damaged import (
     BASE_OFFSET,

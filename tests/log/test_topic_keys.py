@@ -2,7 +2,7 @@
 
 import pytest
 
-from kstore.config_def import ConfigValue
+from kstore.common.config_def import ConfigValue
 from kstore.errors import InvalidConfigError
 from kstore.log.topic_keys import broker_default, validate
 

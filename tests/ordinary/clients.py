@@ -1,6 +1,6 @@
 """Transactions, groups and moves as single requests, so that a seed decides their order."""
 
-from kstore.error_names import error_name
+from kstore.errors.names import error_name
 from tests.fix_broker import Client, batch, produce_request
 from tests.server.access.requests import ask
 from tests.server.shares.share_clients import wait

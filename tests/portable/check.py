@@ -11,7 +11,14 @@ from tests.portable.mach_o import link_all
 ROOT = Path(__file__).resolve().parents[2]
 # Their numbers on macOS. With them the build here compiles the lines that are for macOS.
 FULL_SYNC = ["-DF_GETPATH=50", "-DF_FULLFSYNC=51"]
-TESTS = ["tests/portable", "tests/embedded", "tests/testing", "tests/docs/test_readme.py", "tests/_native/system"]
+TESTS = [
+    "tests/portable",
+    "tests/embedded",
+    "tests/operations",
+    "tests/testing",
+    "tests/docs/test_readme.py",
+    "tests/_native/system",
+]
 
 
 def build(clone: Path) -> None:

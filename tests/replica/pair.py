@@ -6,14 +6,14 @@ from typing import Any
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.codec.follower_fetch import FOLLOWER_FETCH_VERSION, decode_fetch_response
 from kstore._native.log.flush import Scope
-from kstore._native.replica.fetcher import Need
-from kstore._native.replica.leader import HighWatermarkAdvanced
-from kstore._native.replica.offset_effects import LowWatermarkMoved
 from kstore.log.config import LogConfig
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 from kstore.replica.fetcher import Fetcher, FetchLimits
+from kstore.replica.fetcher_core import Need
+from kstore.replica.leader_core import HighWatermarkAdvanced
+from kstore.replica.offset_effects import LowWatermarkMoved
 from kstore.replica.partition import Partition
 
 KEY = TopicPartition("orders", 0)

@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from kstore._native.replica.fetcher import DISK_WAIT_MS, FollowerSession, Need
 from kstore.errors import CorruptRecordError, KafkaStorageError, UnknownLeaderEpochError
 from kstore.log.config import LogConfig
 from kstore.log.partition.partition_log import PartitionLog
@@ -17,6 +16,7 @@ from kstore.log.storage.writeback import Writeback
 from kstore.model import TopicPartition
 from kstore.protocol.messages.fetch import FetchResponse
 from kstore.replica.fetcher import Fetcher, FetchLimits
+from kstore.replica.fetcher_core import DISK_WAIT_MS, FollowerSession, Need
 from kstore.replica.partition import Partition
 from tests.log.build import append, batch
 from tests.replica.pair import ID, NOW, START, Broker, as_message, as_received, sync, sync_blocked

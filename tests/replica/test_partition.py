@@ -6,8 +6,6 @@ from pathlib import Path
 import pytest
 
 from kstore._native.batches.builder import BatchBuilder
-from kstore._native.replica.leader import FAILED_LEADER_MS, HANDOVER_MS, HighWatermarkAdvanced
-from kstore._native.replica.offset_effects import LowWatermarkMoved, RecordsAppended
 from kstore.errors import (
     FencedLeaderEpochError,
     NotEnoughReplicasError,
@@ -28,6 +26,8 @@ from kstore.model import (
 )
 from kstore.replica.effects import LeadershipBegan, LeadershipEnded, LeadershipRenewed, LogStartAdvanced
 from kstore.replica.leader import Leader
+from kstore.replica.leader_core import FAILED_LEADER_MS, HANDOVER_MS, HighWatermarkAdvanced
+from kstore.replica.offset_effects import LowWatermarkMoved, RecordsAppended
 from kstore.replica.partition import Partition
 
 NOW = 1_700_000_000_000

@@ -5,15 +5,15 @@ from pathlib import Path
 
 import pytest
 
-from kstore._native.replica.leader import HighWatermarkAdvanced
+from kstore.common.steps import finish
 from kstore.errors import NotEnoughReplicasError, NotLeaderOrFollowerError, UnknownLeaderEpochError
 from kstore.log.config import LogConfig
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.protocol.messages.fetch import FetchResponse
 from kstore.protocol.messages.list_offsets import ListOffsetsResponse
 from kstore.replica.effects import FollowingBegan, FollowingEnded, IsrProposed, LeadershipEnded
+from kstore.replica.leader_core import HighWatermarkAdvanced
 from kstore.replica.truncation import truncation_offset
-from kstore.steps import finish
 from tests.replica.pair import ID, KEY, LAG, NOW, START, Broker, as_message, as_received, sync_blocked
 
 

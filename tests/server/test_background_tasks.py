@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from kstore.clock import ManualClock
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.log.dirs.background_work import RetentionWork
 from kstore.log.dirs.space_check import SpaceCheck
 from kstore.log.file_table import INCARNATION_FILE
@@ -16,7 +17,6 @@ from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
 from kstore.protocol.messages.metadata import MetadataRequest
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.background_tasks import IDLE_SPACE_CHECKS, Tasks
 from kstore.server.metadata import catalog
 from kstore.server.responses import new_producer_id

@@ -1,10 +1,10 @@
-"""kstore/_native/durations.pyx"""
+"""kstore/server/durations.pyx"""
 
 import math
 
 import pytest
 
-from kstore._native.durations import Durations
+from kstore.server.durations import Durations
 
 
 def bound_of(nanoseconds: int) -> float:

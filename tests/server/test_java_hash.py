@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kstore._native.java_hash import java_hash, partition_for
+from kstore.server.java_hash import java_hash, partition_for
 
 
 def slow_hash(text: str) -> int:

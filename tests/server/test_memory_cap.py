@@ -13,12 +13,12 @@ from contextlib import ExitStack, contextmanager, suppress
 import pytest
 
 from kstore._native.compression_types import ZSTD
-from kstore._native.network.connection import OUT_OF_MEMORY
 from kstore.errors import NONE, InvalidRecordError, InvalidTimestampError, UnknownMemberIdError
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest
 from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest
 from kstore.protocol.messages.offset_commit import OffsetCommitRequest
+from kstore.server.connections.connection import OUT_OF_MEMORY
 from kstore.server.descriptors import raise_descriptor_limit
 from tests.fix_broker import Client, batch, fetch_request, frame
 from tests.fix_kstore import StartKstore

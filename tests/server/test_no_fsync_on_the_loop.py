@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
-from kstore._native.requests.coordinator_append import CoordinatorAppend
 from kstore.log.partition.durability import Change
 from kstore.log.partition.flush_job import FlushJob
 from kstore.model import TopicPartition
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
 from kstore.server.app import App
+from kstore.server.coordinators.coordinator_append import CoordinatorAppend
 from kstore.server.waiting.disk_threads import BACKGROUND_THREADS, DiskWork
 from kstore.testing import EphemeralCluster
 from kstore.testing.waiting import wait_for

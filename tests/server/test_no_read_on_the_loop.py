@@ -5,9 +5,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from kstore._native.requests.coordinator_append import CoordinatorAppend
 from kstore.clock import ManualClock
 from kstore.model import TopicPartition
+from kstore.server.coordinators.coordinator_append import CoordinatorAppend
 from tests.fix_broker import UNFLUSHED, batch, records_in
 from tests.fix_cold import evict, nothing_read_by_this_thread
 from tests.server.quotas.requests import set_quota

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
+from kstore.common.steps import Steps
 from kstore.server.time_slices import TimeSlices, in_slices
-from kstore.steps import Steps
 
 
 def test_map_lets_the_loop_run_between_slices(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,7 +1,7 @@
 """Part of `make lint`: refuses text that a reader cannot understand by itself.
 
 - A comment that cites a rule by a number: docs/internals defines their names.
-- A log line with a bare error code: operators search for names, which `kstore.error_names` gives.
+- A log line with a bare error code: operators search for names, which `kstore.errors.names` gives.
 """
 
 import ast

@@ -12,10 +12,10 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from kstore._native.network.connection import Connection
-from kstore._native.network.turn_scheduler import TurnScheduler
 from kstore.errors import InvalidRequestError
 from kstore.server.config.endpoints import Endpoint
+from kstore.server.connections.connection import Connection
+from kstore.server.connections.turn_scheduler import TurnScheduler
 from kstore.server.network.listener import Listeners
 from tests.sim.loop import PROCESS, Process, SimLoop
 from tests.sim.network import Link, Network

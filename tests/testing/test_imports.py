@@ -13,7 +13,7 @@ from kstore.testing import EphemeralBroker
 EphemeralBroker().close()
 assert (gc.isenabled(), gc.get_freeze_count() > 0) == before
 assert not {{"kstore.embedded.log", "kstore.embedded.store", "kstore.testing.records"}} & set(sys.modules)
-assert not {{"kstore.testing.faults.controls", "kstore.times", "encodings.idna"}} & set(sys.modules)
+assert not {{"kstore.testing.faults.controls", "kstore.common.times", "encodings.idna"}} & set(sys.modules)
 """
 
 

@@ -9,7 +9,7 @@ import pytest
 from confluent_kafka import KafkaError
 
 import kstore
-from kstore.error_names import ERROR_NAMES
+from kstore.errors.names import ERROR_NAMES
 from kstore.testing import TopicRecord
 from kstore.testing.faults.fault import error_code_of
 from tests.testing.helpers import member, new_producer, send

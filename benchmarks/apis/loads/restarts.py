@@ -21,11 +21,11 @@ from benchmarks.growth.site import PATIENCE_S, wait_for
 from benchmarks.side_by_side.machine import memory_mb
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.builder import BatchBuilder, control_batch
-from kstore._native.java_hash import partition_for
 from kstore.cluster.controller.controller_decisions import PREFERRED
 from kstore.protocol.messages.consumer_protocol import encode_versioned
 from kstore.protocol.messages.elect_leaders import ElectLeadersRequest
 from kstore.protocol.messages.group_records import OffsetCommitKey, OffsetCommitValue
+from kstore.server.java_hash import partition_for
 from tests.judge.java import wait_until
 
 OFFSETS, OFFSETS_PARTITIONS = "__consumer_offsets", 50

@@ -13,9 +13,10 @@ from cpython.pycapsule cimport PyCapsule_New
 from libc.stdint cimport INT64_MIN, int16_t, int32_t, int64_t, uint8_t, uint32_t
 
 from kstore._native.batches.record import parse_control_record
+from kstore.common.late_imports import load
 from kstore.errors import CorruptRecordError, InvalidRecordError, UnsupportedForMessageFormatError
-from kstore.late_imports import load
 
+from kstore._native.batches.record cimport RecordIterator, bad_record, placed
 from kstore._native.libkstore cimport (
     KS_BATCH_ATTRIBUTES,
     KS_BATCH_BASE_OFFSET,
@@ -62,7 +63,6 @@ from kstore._native.libkstore cimport (
     ks_store32,
     ks_store64,
 )
-from kstore._native.batches.record cimport RecordIterator, bad_record, placed
 
 HEADER_SIZE = KS_BATCH_HEADER_SIZE
 LOG_OVERHEAD = KS_LOG_OVERHEAD

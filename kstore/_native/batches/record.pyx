@@ -64,7 +64,7 @@ cdef class Record:
 
     @property
     def datetime(self):
-        from kstore.times import EPOCH, MILLISECOND
+        from kstore.common.times import EPOCH, MILLISECOND
 
         return EPOCH + self.timestamp * MILLISECOND if is_date(self.timestamp) else None
 

@@ -1,4 +1,4 @@
 """Kafka's messages as bytes.
 
-In dependency order: wire, produce_fetch, follower_fetch, client_connection.
+In dependency order: wire, produce_fetch, follower_fetch.
 """

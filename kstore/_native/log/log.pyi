@@ -156,8 +156,8 @@ class LogCore:
 
     @abstractmethod
     def epoch_end_offset(self, leader_epoch: int) -> EpochEndOffset:
-        """The largest epoch not above `leader_epoch`, and its end. `partition.pyx` calls it (`log_state.py`)."""
+        """The largest epoch not above `leader_epoch`, and its end. `partition_core.pyx` calls it (`log_state.py`)."""
 
     @abstractmethod
     def maybe_increment_log_start_offset(self, offset: int) -> bool:
-        """Raises the log start. `partition.pyx` calls it (`log_state.py`)."""
+        """Raises the log start. `partition_core.pyx` calls it (`log_state.py`)."""

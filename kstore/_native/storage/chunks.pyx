@@ -4,8 +4,8 @@ cimport cython
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytearray cimport PyByteArray_FromStringAndSize
 
+from kstore.common.late_imports import load
 from kstore.errors import CorruptRecordError, InvalidRecordError
-from kstore.late_imports import load
 
 from kstore._native.batches.record cimport placed
 from kstore._native.libkstore cimport KS_ECORRUPT, ks_check_batches, ks_load64, ks_records_whole

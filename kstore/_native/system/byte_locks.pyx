@@ -12,7 +12,7 @@
     meta.properties  0                           a broker that answers backups             snapshot_offsets.py
                      others                      a backup's request
     a log directory  slots of 2**40              reads that hold back compaction           log/cleaner/holds.py
-    the directory    1 to 2**31 - 1              a worker, by its number                   _native/queues/workers.pyx
+    the directory    1 to 2**31 - 1              a worker, by its number                   embedded/queues/workers.pyx
     of a queue       from 2**31 on               the workers of a queue, by its name       embedded/queues/error_file.py
 
 A length of 0 has no end. Only this module fills `struct flock`, whose fields have another order on each system.

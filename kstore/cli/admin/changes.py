@@ -23,8 +23,8 @@ from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.habits import with_topic_key_hint
 from kstore.cli.terminal.places import ByTopic, Key, RequestedOffset, by_topic, require, require_first_offsets
 from kstore.embedded.partitioner import partition_of
-from kstore.error_names import ERROR_CODES, error_codes
 from kstore.errors import TopicAlreadyExistsError
+from kstore.errors.names import ERROR_CODES, error_codes
 from kstore.model import JsonObject
 from kstore.protocol.messages.alter_share_group_offsets import AlterShareGroupOffsetsRequest
 from kstore.protocol.messages.create_partitions import CreatePartitionsRequest

@@ -29,12 +29,12 @@ from kstore.client.stores.initializing import is_initialized
 from kstore.client.stores.later_objects import with_later_objects
 from kstore.client.stores.store import ObjectStore
 from kstore.cluster import tiered
+from kstore.common.units import size_text
 from kstore.model import LATEST_TIMESTAMP
 from kstore.remote.manifest import Manifest
 from kstore.remote.names import RESTORE_NOTE, RESTORED
 from kstore.remote.recovery import longest_retention
 from kstore.remote.restore_notes import RestoreNote
-from kstore.units import size_text
 
 SIZE_KEY = "max.message.bytes"
 CLOSED_TO_PRODUCERS = {SIZE_KEY: "0"}

@@ -6,7 +6,7 @@ from contextlib import closing, suppress
 
 from kstore.cli.clients.broker_connection import Address, BrokerConnection, parse_addresses
 from kstore.cli.terminal.errors import CommandError
-from kstore.error_names import ERROR_CODES
+from kstore.errors.names import ERROR_CODES
 from kstore.protocol.messages.sasl_handshake import SaslHandshakeRequest
 
 TIMEOUT_S = 2

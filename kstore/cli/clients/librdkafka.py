@@ -20,8 +20,8 @@ from kstore.cli.clients.options import (
 from kstore.cli.clients.refusals import NO_SUCH_TOPIC, no_broker_text, security_hint
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.places import ARCHIVE_HINT
+from kstore.common.extras import how_to_install
 from kstore.errors.kafka_words import own_words
-from kstore.extras import how_to_install
 
 if TYPE_CHECKING:
     from confluent_kafka import Consumer, KafkaError, Producer, ShareConsumer

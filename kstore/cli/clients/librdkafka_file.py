@@ -14,13 +14,13 @@ from kstore.cli.clients.broker_connection import Security
 from kstore.cli.clients.client_keys import ADDRESS_KEYS, SECURITY_KEYS, unsupported_text
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import warn
+from kstore.common.text_file import EncodingError, decode_text
 from kstore.errors import ConfigError
 from kstore.security import jks, key_stores
 from kstore.security.client_security import PROTOCOLS, ClientSecurity
 from kstore.security.jaas import Login
 from kstore.security.sasl import OAUTHBEARER, SERVER_MECHANISMS, check_mechanism
 from kstore.security.tls import IDENTIFICATION, TlsConfig
-from kstore.text_file import EncodingError, decode_text
 
 SETTING = re.compile(r"\s*(\w[\w.]*)\s*=(.*)")
 # The beginnings of keys that only one kind of client has.

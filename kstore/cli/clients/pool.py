@@ -25,7 +25,7 @@ from kstore.cli.clients.refusals import (
     refusal,
 )
 from kstore.cli.terminal.errors import CommandError, ProviderError, UsageError
-from kstore.error_names import error_codes
+from kstore.errors.names import error_codes
 from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest
 from kstore.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from kstore.protocol.schema import RequestMessage, ResponseType

@@ -4,8 +4,8 @@ from typing import Protocol
 
 from kstore import errors
 from kstore.cli.terminal.errors import CommandError
-from kstore.error_names import ERROR_CODES, error_codes, error_name
 from kstore.errors.kafka_words import own_words
+from kstore.errors.names import ERROR_CODES, error_codes, error_name
 
 NO_SUCH_TOPIC = "there is no such topic; `kstore topics list` shows all topics"
 NO_SUCH_GROUP = "there is no such group; `kstore groups list` shows all groups"

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from kstore.cli.terminal.arguments import Commands, add_command, integer
 from kstore.cli.terminal.errors import CommandError, UsageError
-from kstore.local_path import local_path
+from kstore.common.local_path import local_path
 
 if TYPE_CHECKING:
     from kstore.security.authority import Identity

@@ -5,7 +5,7 @@ import sys
 
 from kstore.cli.terminal.arguments import Commands, add_command
 from kstore.cli.terminal.errors import CommandError
-from kstore.extras import how_to_install
+from kstore.common.extras import how_to_install
 
 EXAMPLES = """
 eval "$(kstore completion bash)"                               in ~/.bashrc

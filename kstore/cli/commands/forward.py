@@ -47,7 +47,7 @@ def add_commands(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from kstore.embedded.forwarding.forward import forward
+    from kstore.operations.forwarding.forward import forward
 
     if not os.path.isdir(options.path):
         raise UsageError(f"{options.path} is not a directory")

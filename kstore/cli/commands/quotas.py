@@ -3,7 +3,6 @@
 import argparse
 from collections.abc import Callable
 
-from kstore import units
 from kstore.cli.admin.quotas import alter, describe
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.options import add_connection
@@ -21,8 +20,9 @@ from kstore.cluster.quotas.entity import (
     Parts,
 )
 from kstore.cluster.quotas.keys import BYTE_RATES, CLIENT_KEYS, IP_KEYS
+from kstore.common import units
+from kstore.common.units import SIZE_UNITS
 from kstore.errors import InvalidRequestError
-from kstore.units import SIZE_UNITS
 
 COLUMNS = (Column("ENTITY", "entity"), Column("KEY", "key"), Column("VALUE", "value", right=True))
 METAVARS = {USER: "NAME", CLIENT_ID: "ID", IP: "ADDRESS"}

@@ -11,7 +11,7 @@ from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.output import Column, print_table
 from kstore.cluster.access.users import MECHANISM_IDS, MECHANISMS
-from kstore.local_path import local_path
+from kstore.common.local_path import local_path
 from kstore.protocol.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
 from kstore.security.names import scram_name_mistake
 from kstore.security.scram_credential import MAX_ITERATIONS, MIN_ITERATIONS, SALT_BYTES, ScramCredential, salt_password
@@ -139,7 +139,7 @@ def read_password() -> str:
     """Reads a password from the terminal, or from the first line of standard input."""
     from getpass import getpass
 
-    from kstore.text_file import EncodingError, decode_text
+    from kstore.common.text_file import EncodingError, decode_text
 
     try:
         if not sys.stdin.isatty():

@@ -6,7 +6,7 @@ from kstore.cli.clients.options import add_connection
 from kstore.cli.terminal.arguments import Commands, add_command
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.values.options import add_decoding
-from kstore.extras import how_to_install
+from kstore.common.extras import how_to_install
 
 DEFAULT_PORT = 8092
 TOKEN_VARIABLE = "KSTORE_CONSOLE_TOKEN"

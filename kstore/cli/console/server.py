@@ -18,7 +18,7 @@ from kstore.cli.console.app import Console
 from kstore.cli.console.guard import Guard
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.values.options import open_registry
-from kstore.text_file import EncodingError, decode_text
+from kstore.common.text_file import EncodingError, decode_text
 
 MIN_TOKEN_LENGTH = 16
 

@@ -13,9 +13,9 @@ from kstore.cli.inspection.records import find_place
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import count_text
 from kstore.cli.terminal.places import END, RequestedOffset, require
+from kstore.common.times import timestamp_text
+from kstore.common.units import size_text, without_units
 from kstore.model import JsonObject
-from kstore.times import timestamp_text
-from kstore.units import size_text, without_units
 
 BROKER_DEFAULT = -1
 

@@ -24,8 +24,8 @@ from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.replacing import PRIVATE, install, writing_temporary
 from kstore.cli.values.json_lines import export_line
 from kstore.cli.values.json_records import DECODER, naming_errors, record_to_send
+from kstore.common.text_file import decode_text, read_lines
 from kstore.model import LONG_MAX
-from kstore.text_file import decode_text, read_lines
 
 MAIN_FILE = "cluster.json"
 PREVIOUS_DIRECTORY = "previous-export"

@@ -18,9 +18,9 @@ from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, some_of, warn
 from kstore.cli.terminal.progress import Progress
 from kstore.cluster.image import TOPIC_RESOURCE
+from kstore.common.times import timestamp_text
 from kstore.log.topic_keys import BROKER_SYNONYMS
 from kstore.model import uuid_to_text
-from kstore.times import timestamp_text
 
 # Compaction may remove an unread record in favour of a later one. So further passes read what has been added meanwhile.
 COMPACTED_PASSES = 5

@@ -27,7 +27,7 @@ from kstore.cluster.access.acl_filter import AclFilter
 from kstore.cluster.access.users import MECHANISMS
 from kstore.cluster.image import GROUP_RESOURCE, TOPIC_RESOURCE
 from kstore.cluster.topic_names import MAX_LENGTH
-from kstore.error_names import ERROR_CODES, error_codes
+from kstore.errors.names import ERROR_CODES, error_codes
 from kstore.model import LATEST_TIMESTAMP, READ_COMMITTED, READ_UNCOMMITTED
 from kstore.protocol.messages.describe_acls import DescribeAclsRequest
 from kstore.protocol.messages.list_config_resources import ListConfigResourcesRequest

@@ -10,8 +10,8 @@ from kstore.cli.exports.plan import NO_AUTHORIZER, Left, Plan, TopicPlan, change
 from kstore.cli.terminal.output import Column, count_text, offsets_texts, one_line, print_table, some_of
 from kstore.cluster.quotas.entity import Entity
 from kstore.cluster.quotas.keys import BYTE_RATES
+from kstore.common.units import size_text
 from kstore.remote.expiry import Limits
-from kstore.units import size_text
 
 COLUMNS = (
     Column("TOPIC", "topic"),

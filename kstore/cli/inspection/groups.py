@@ -14,8 +14,8 @@ from kstore.cli.inspection.topics import total
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import Bounds, Key
 from kstore.cluster.access.acl import Operation
-from kstore.error_names import error_codes, error_name
 from kstore.errors import InvalidRequestError
+from kstore.errors.names import error_codes, error_name
 from kstore.model import GROUPS_TOPIC, JsonObject
 from kstore.protocol.messages.consumer_group_describe import ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse
 from kstore.protocol.messages.consumer_protocol import ConsumerProtocolAssignment, decode_versioned

@@ -13,8 +13,8 @@ from kstore.cli.clients.survey import Survey
 from kstore.cli.inspection.offsets import offsets_at, read_bounds
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import ARCHIVE_HINT, Bounds, ByTopic, Key, RequestedOffset, resolve
-from kstore.error_names import error_codes, error_name
 from kstore.errors import KstoreError, OffsetOutOfRangeError
+from kstore.errors.names import error_codes, error_name
 from kstore.model import READ_COMMITTED
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 

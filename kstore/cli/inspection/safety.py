@@ -5,9 +5,9 @@ from collections.abc import Collection, Iterable, Mapping
 from kstore.cli.clients.survey import Survey
 from kstore.cli.inspection.configs import DEFAULT, read_topic_values
 from kstore.cli.inspection.retention import POLICY
+from kstore.common.units import size_text
 from kstore.log.topic_keys import described_default
 from kstore.model import JsonObject
-from kstore.units import size_text
 
 FLUSH, MIN_ISR, RETENTION_MS, RETENTION_BYTES = (
     "flush.messages",

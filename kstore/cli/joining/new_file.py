@@ -9,12 +9,12 @@ import javaproperties
 
 from kstore._native.system import calls
 from kstore.cluster.image import GROUP_RESOURCE, GROUP_VERSION, SHARE_VERSION, ClusterImage
+from kstore.common.text_file import decode_text
 from kstore.model import SHARE_GROUPS_TOPIC
 from kstore.server.config.authorizer_config import CLASS_KEY, STANDARD_AUTHORIZER, ZOOKEEPER_AUTHORIZER
 from kstore.server.config.cluster.controllers import LISTENER_NAMES, PROTOCOL_MAP
 from kstore.server.config.listener_security import CONTROLLER_MECHANISM
 from kstore.server.config.server_config import GROUP_PROTOCOLS, ONE_BROKER_DEFAULTS
-from kstore.text_file import decode_text
 
 # A value of None removes its key.
 Changes = dict[str, str | None]

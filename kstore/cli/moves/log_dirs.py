@@ -11,7 +11,7 @@ from kstore.cli.inspection.disks import Disks, read_disks
 from kstore.cli.moves.plan_file import Entry
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import Key
-from kstore.error_names import error_codes
+from kstore.errors.names import error_codes
 from kstore.model import JsonObject
 from kstore.protocol.messages.alter_replica_log_dirs import AlterReplicaLogDirsRequest as Request
 

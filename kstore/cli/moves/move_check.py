@@ -15,9 +15,9 @@ from kstore.cli.moves.plan import Plan
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import brokers_text, some_of, warn
 from kstore.cli.terminal.places import Key
+from kstore.common.units import size_text
 from kstore.model import GROUPS_TOPIC
 from kstore.protocol.problem_kinds import ProblemKind
-from kstore.units import size_text
 
 TIERED = "remote.storage.enable"
 

@@ -8,8 +8,8 @@ from kstore.cli.moves.log_dirs import DirectoryMove
 from kstore.cli.moves.placement import Placement
 from kstore.cli.terminal.output import Column, print_table
 from kstore.cli.terminal.places import Key
+from kstore.common.units import size_text
 from kstore.model import JsonObject
-from kstore.units import size_text
 
 PLAN_COLUMNS = (
     Column("TOPIC", "topic"),

@@ -15,7 +15,7 @@ from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.habits import did_you_mean
 from kstore.cli.terminal.output import warn
 from kstore.cli.terminal.places import Key
-from kstore.text_file import EncodingError, decode_text
+from kstore.common.text_file import EncodingError, decode_text
 
 ANY_DIRECTORY = "any"
 REQUIRED_FIELDS = ("topic", "partition", "replicas")

@@ -10,8 +10,8 @@ from kstore.cli.inspection.moves import Move
 from kstore.cli.inspection.problems import read_problems
 from kstore.cli.terminal.output import some_of
 from kstore.cli.terminal.places import Key
+from kstore.common.units import size_text
 from kstore.protocol.problem_kinds import ProblemKind
-from kstore.units import size_text
 
 RATES = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")
 LISTS = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")

@@ -19,7 +19,6 @@ from kstore.cli.inspection.moves import list_moves
 from kstore.cli.repair.stored import StoredLog, stored_logs
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text
-from kstore.embedded.verifying.files import directory_names
 from kstore.errors import UnknownTopicOrPartitionError
 from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties
@@ -38,6 +37,7 @@ from kstore.log.storage.directory import (
     parse_partition_dir_name,
 )
 from kstore.model import INTERNAL_TOPICS, METADATA_TOPIC, TopicPartition
+from kstore.operations.verifying.files import directory_names
 from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.protocol.messages.offset_for_leader_epoch import OffsetForLeaderEpochRequest
 

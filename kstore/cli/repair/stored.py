@@ -8,11 +8,6 @@ from functools import cached_property
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.storage.file_records import FileRecords
-from kstore.embedded.verifying.directory_check import DirectoriesCheck
-from kstore.embedded.verifying.files import directory_names, is_partition_dir
-from kstore.embedded.verifying.findings import Findings
-from kstore.embedded.verifying.metadata_check import is_compacted
-from kstore.embedded.verifying.progress import SilentProgress
 from kstore.errors import CorruptIndexError
 from kstore.log.checks.direct_file import Pace
 from kstore.log.checks.scan import SegmentInfo, scan
@@ -40,6 +35,11 @@ from kstore.log.storage.directory import (
 )
 from kstore.log.stored_end import End, find_end, stored_flushed_offset
 from kstore.model import LONG_MAX
+from kstore.operations.verifying.directory_check import DirectoriesCheck
+from kstore.operations.verifying.files import directory_names, is_partition_dir
+from kstore.operations.verifying.findings import Findings
+from kstore.operations.verifying.metadata_check import is_compacted
+from kstore.operations.verifying.progress import SilentProgress
 
 
 class StoredLog:

@@ -15,8 +15,8 @@ from datetime import UTC, datetime
 from typing import NamedTuple
 
 from kstore.cli.terminal.errors import CommandError
+from kstore.common.units import duration_ms_of
 from kstore.model import LONG_MAX
-from kstore.units import duration_ms_of
 
 # A topic and the number of a partition.
 Key = tuple[str, int]

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Self
 
 from kstore.cli.terminal.output import one_line
-from kstore.units import size_text
+from kstore.common.units import size_text
 
 INTERVAL_S = 0.2
 BAR_COLUMNS = 20

@@ -10,7 +10,7 @@ from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import warn
 from kstore.cli.values.decoder import AUTO, FORMS, PARTS, Content, Decoder
 from kstore.cli.values.json_lines import Decode
-from kstore.extras import how_to_install
+from kstore.common.extras import how_to_install
 
 if TYPE_CHECKING:
     from kstore._native.batches.record import Record

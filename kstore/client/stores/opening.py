@@ -7,7 +7,7 @@ from urllib.parse import unquote
 
 from kstore.client.stores.directory import DirectoryStore
 from kstore.client.stores.store import ObjectStore, StoreError
-from kstore.extras import how_to_install
+from kstore.common.extras import how_to_install
 
 _ENDPOINT_VARIABLES = ("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT")
 

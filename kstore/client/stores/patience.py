@@ -9,8 +9,8 @@ from time import monotonic, sleep
 
 from kstore.client.stores.background import Call, Result, is_abandoned
 from kstore.client.stores.store import NoResponseError, StoreBusyError
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import ClosedError
-from kstore.rate_limited_logger import RateLimitedLogger
 
 PATIENCE_S = 90
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.5, 8

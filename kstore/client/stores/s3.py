@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING
 from obstore import exceptions
 from obstore.store import S3Store as Client
 
-from kstore import late_imports
 from kstore.client.stores.background import Result
 from kstore.client.stores.patience import Patience
 from kstore.client.stores.s3_errors import SECRETS, explain, kind_of, status_of
 from kstore.client.stores.s3_profile import profile_provider
 from kstore.client.stores.store import Listed, ObjectStore, Stored, StoreError, SwapConflictError
+from kstore.common import late_imports
 from kstore.errors import ForkedError
 
 if TYPE_CHECKING:

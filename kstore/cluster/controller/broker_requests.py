@@ -8,12 +8,12 @@ from collections.abc import Container, Iterable, Mapping
 from typing import NamedTuple
 
 from kstore.cluster.image import PROTOCOL_IDS, BrokerImage, ClusterImage, PartitionImage, TopicImage
+from kstore.common.steps import Steps
 from kstore.model import TopicPartition
 from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest, LeaderAndIsrResponse
 from kstore.protocol.messages.stop_replica import StopReplicaRequest, StopReplicaResponse
 from kstore.protocol.messages.update_metadata import UpdateMetadataRequest, UpdateMetadataResponse
 from kstore.protocol.schema import RequestMessage
-from kstore.steps import Steps
 
 LEADER_AND_ISR_VERSION = 7
 UPDATE_METADATA_VERSION = 8

@@ -46,6 +46,7 @@ from kstore.cluster.reassignment import (
     original_replicas,
     start_reassignment,
 )
+from kstore.common.steps import Steps
 from kstore.errors import (
     ElectionNotNeededError,
     EligibleLeadersNotAvailableError,
@@ -59,7 +60,6 @@ from kstore.errors import (
 )
 from kstore.errors.frames import drop_frames
 from kstore.model import NO_LEADER, TopicPartition
-from kstore.steps import Steps
 
 log = logging.getLogger(__name__)
 

@@ -11,9 +11,9 @@ from typing import NamedTuple
 from kstore._native.batches.batch import RecordBatch, iter_batches
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.metadata_log.metadata_replay import MetadataReplay
+from kstore.common.steps import Steps
 from kstore.errors import CorruptRecordError
 from kstore.model import TopicPartition
-from kstore.steps import Steps
 
 SOURCE = "the metadata log of the controllers"
 

@@ -10,11 +10,11 @@ from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import Record
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.records import NEWEST_METADATA_VERSION, ImageBuilder
+from kstore.common.steps import Steps, finish
 from kstore.errors import ConfigError, CorruptRecordError, KafkaError
 from kstore.model import TopicPartition
 from kstore.protocol.messages.control_records import KRaftVersionRecord, VotersRecord, decode_control_record
 from kstore.protocol.messages.metadata_records import RemoveTopicRecord, decode_record
-from kstore.steps import Steps, finish
 
 # Control record types (ControlRecordType.java).
 KRAFT_VERSION = 5

@@ -33,8 +33,8 @@ from kstore.cluster.zk.connection.connection_diagnosis import explain_failure
 from kstore.cluster.zk.connection.members import Members
 from kstore.cluster.zk.pipeline import pipelined
 from kstore.cluster.zk.security import NO_SECURITY, Security, is_open_to_all, is_sensitive
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import ConfigError, CorruptMetadataError, SessionLostError
-from kstore.rate_limited_logger import RateLimitedLogger
 
 log = logging.getLogger(__name__)
 rarely = RateLimitedLogger(log)

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from kstore.cluster.zk import znodes
 from kstore.cluster.zk.cluster_znodes import ClusterZnodes
 from kstore.cluster.zk.session import RETRY_S, Create, Delete, OperationFailed, ZkSession
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import SessionLostError
-from kstore.rate_limited_logger import RateLimitedLogger
 
 rarely = RateLimitedLogger(logging.getLogger(__name__))
 

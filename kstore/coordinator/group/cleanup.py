@@ -14,6 +14,7 @@
 from collections.abc import Iterator, Sequence
 from itertools import chain
 
+from kstore.common.isolation import isolated
 from kstore.coordinator.group.classic.group import ClassicGroup
 from kstore.coordinator.group.decision_context import EXPIRY, DecisionContext, GroupWrite, commit_append_error
 from kstore.coordinator.group.group import Group
@@ -31,7 +32,6 @@ from kstore.errors import (
     KafkaError,
     NonEmptyGroupError,
 )
-from kstore.isolation import isolated
 from kstore.model import ZERO_UUID
 
 # Maximum size of a batch of tombstones, well below the default max.message.bytes of 1 MB.

@@ -12,8 +12,6 @@
 
 from collections.abc import Iterator, Sequence
 
-from kstore._native.groups.offsets import Entry, new_entries
-from kstore._native.groups.rows import FetchedTopic
 from kstore.coordinator.group.classic.group import ClassicGroup
 from kstore.coordinator.group.classic.membership import validate_generation
 from kstore.coordinator.group.classic.rebalance import renew_session
@@ -29,9 +27,11 @@ from kstore.coordinator.group.decision_context import (
 from kstore.coordinator.group.group import Group
 from kstore.coordinator.group.newer_groups import NewerGroup
 from kstore.coordinator.group.offsets import GroupOffsets
+from kstore.coordinator.group.offsets_core import Entry, new_entries
 from kstore.coordinator.group.records import NO_EXPIRY, offset_records
 from kstore.coordinator.group.requests import NO_RETENTION_MS, UNKNOWN_MEMBER_ID, CommitRequest
 from kstore.coordinator.group.results import ErrorCodes
+from kstore.coordinator.group.rows import FetchedTopic
 from kstore.coordinator.group.state import COMPLETING_REBALANCE
 from kstore.coordinator.group.topics import Topics
 from kstore.coordinator.writes import Marker, ProducerEpoch, Ticket, is_too_long

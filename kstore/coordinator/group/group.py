@@ -4,8 +4,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Collection, Mapping
 from typing import ClassVar, NamedTuple
 
-from kstore._native.groups.offsets import OffsetAndMetadata
 from kstore.coordinator.group.offsets import GroupOffsets, PartitionKey
+from kstore.coordinator.group.offsets_core import OffsetAndMetadata
 from kstore.coordinator.group.results import GroupDescription, ListedGroup
 from kstore.coordinator.group.topics import Topics
 from kstore.coordinator.writes import Record, Write

@@ -1,7 +1,7 @@
 from collections.abc import Callable
 
 from kstore._native.codec.wire import Program
-from kstore._native.groups.offsets import Entry, OffsetAndMetadata
+from kstore.coordinator.group.offsets_core import Entry, OffsetAndMetadata
 
 def encode_offsets(
     group_id: str, entries: list[Entry], key_program: Program, value_program_of: Callable[[OffsetAndMetadata], Program]

@@ -1,4 +1,4 @@
-"""Encodes the records of many offsets. `coordinator/group/records.py` has their versions.
+"""Encodes the records of many offsets. `records.py` has their versions.
 
 In all versions a key ends with the partition, and a value has the offset after its version. Neighbors in a commit
 often differ only in these, so their records are copies with other numbers.
@@ -9,9 +9,9 @@ from libc.stdint cimport int32_t, uint32_t, uint64_t
 
 from kstore._native.buffer cimport store_u32, store_u64
 from kstore._native.codec.wire cimport Program, encode_versioned, new_row
-from kstore._native.groups.offsets cimport OffsetAndMetadata
+from kstore.coordinator.group.offsets_core cimport OffsetAndMetadata
 
-from kstore._native.groups import rows
+from kstore.coordinator.group import rows
 
 cdef type OffsetKey = rows.OffsetKey, OffsetValue = rows.OffsetValue
 

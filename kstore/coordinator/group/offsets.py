@@ -11,7 +11,7 @@
 
 from collections.abc import Callable, Collection, Iterator
 
-from kstore._native.groups.offsets import Entry, GroupOffsetsCore, OffsetAndMetadata
+from kstore.coordinator.group.offsets_core import Entry, GroupOffsetsCore, OffsetAndMetadata
 from kstore.coordinator.group.records import NO_EXPIRY
 from kstore.coordinator.group.topics import DeletedTopics, Topics
 from kstore.model import ZERO_UUID

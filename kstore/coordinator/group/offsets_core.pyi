@@ -1,7 +1,7 @@
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
 from typing import Protocol, TypeAlias
 
-from kstore._native.groups.rows import CommitResult, FetchedTopic, FetchedTopicById
+from kstore.coordinator.group.rows import CommitResult, FetchedTopic, FetchedTopicById
 from kstore.coordinator.group.topics import Topic, Topics
 from kstore.coordinator.writes import Write
 

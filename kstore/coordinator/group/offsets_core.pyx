@@ -1,6 +1,6 @@
 """The way of offsets from a commit request into a group, and from there into a response.
 
-An *entry* is (topic, partition, OffsetAndMetadata). `coordinator/group/offsets.py` explains the state of a group.
+An *entry* is (topic, partition, OffsetAndMetadata). `offsets.py` explains the state of a group.
 """
 
 cimport cython
@@ -11,7 +11,7 @@ from libc.string cimport memset
 
 from kstore._native.codec.wire cimport Layout, SharedRows, ks_empty_row, new_row
 
-from kstore._native.groups import rows
+from kstore.coordinator.group import rows
 from kstore.errors import NONE, OffsetMetadataTooLargeError, UnstableOffsetCommitError
 from kstore.model import ZERO_UUID
 

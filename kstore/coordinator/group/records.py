@@ -9,9 +9,9 @@ from struct import Struct
 from typing import NamedTuple
 
 from kstore._native.codec.wire import Program, encode_versioned
-from kstore._native.groups.offset_records import encode_offsets
-from kstore._native.groups.offsets import Entry, OffsetAndMetadata
-from kstore._native.groups.tables import encode_key
+from kstore.coordinator.group.offset_records import encode_offsets
+from kstore.coordinator.group.offsets_core import Entry, OffsetAndMetadata
+from kstore.coordinator.group.tables import encode_key
 from kstore.coordinator.writes import Record
 from kstore.errors import CorruptRecordError, InvalidRequestError, UnsupportedVersionError
 from kstore.model import ZERO_UUID

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from kstore._native.groups.offsets import OffsetToCommit
+from kstore.coordinator.group.offsets_core import OffsetToCommit
 from kstore.coordinator.group.topics import PartitionId
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import InvalidRequestError

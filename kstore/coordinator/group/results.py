@@ -3,7 +3,7 @@
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
-from kstore._native.groups.rows import DescribedMember
+from kstore.coordinator.group.rows import DescribedMember
 from kstore.coordinator.group.topics import PartitionId
 from kstore.coordinator.writes import Ticket, Write
 from kstore.errors import KafkaError

@@ -11,7 +11,7 @@ Kafka's: Heartbeat succeeds, SyncGroup gets REBALANCE_IN_PROGRESS, and others ge
 import os
 from collections.abc import Callable, Collection, Iterator, Sequence
 
-from kstore._native.groups.rows import FetchedTopic
+from kstore.common.isolation import isolated
 from kstore.coordinator.group import cleanup, committing, loading, streams_members
 from kstore.coordinator.group.classic import joining, membership, rebalance
 from kstore.coordinator.group.classic.group import ClassicGroup
@@ -50,6 +50,7 @@ from kstore.coordinator.group.results import (
     LeftMember,
     ListedGroup,
 )
+from kstore.coordinator.group.rows import FetchedTopic
 from kstore.coordinator.group.share.group import ShareGroup, find_share_group
 from kstore.coordinator.group.state import COMPLETING_REBALANCE, DEAD, STABLE
 from kstore.coordinator.group.topics import DeletedTopics
@@ -70,7 +71,6 @@ from kstore.errors import (
 )
 from kstore.errors.frames import drop_frames
 from kstore.errors.kafka_words import worded
-from kstore.isolation import isolated
 
 # Reserved in a member id for the dash and the unique part.
 UNIQUE_PART_BYTES = 64

@@ -1,3 +1,3 @@
-"""Coordinator of transactions, in dependency order: config, requests, metadata, records, lost_markers, transaction,
-shard.
+"""Coordinator of transactions, in dependency order: config, requests, partition_set, metadata, records, lost_markers,
+transaction, shard.
 """

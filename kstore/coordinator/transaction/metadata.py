@@ -12,7 +12,7 @@ does an abort that the producer did not ask for (TransactionMetadata.scala; KIP-
 from enum import Enum
 from typing import NamedTuple
 
-from kstore._native.partition_set import PartitionSet
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.writes import EPOCH_PER_TRANSACTION, ProducerEpoch
 from kstore.errors import ProducerFencedError
 from kstore.model import NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_TIMESTAMP

@@ -8,8 +8,8 @@ from struct import Struct
 from typing import NamedTuple
 
 from kstore._native.codec.wire import EncodedArray, Program, encode_versioned
-from kstore._native.partition_set import PartitionSet
 from kstore.coordinator.transaction.metadata import EMPTY, TransactionMetadata, TransactionState
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.writes import Record
 from kstore.errors import CorruptRecordError, InvalidRequestError, UnsupportedVersionError
 from kstore.protocol.messages.transaction_records import STATES, TransactionLogKey, TransactionLogValue

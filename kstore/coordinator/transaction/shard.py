@@ -15,7 +15,7 @@
 import logging
 from collections.abc import Callable
 
-from kstore._native.partition_set import PartitionSet
+from kstore.common.isolation import isolated
 from kstore.coordinator.timers import Key, Timers
 from kstore.coordinator.transaction.config import TransactionConfig
 from kstore.coordinator.transaction.metadata import (
@@ -30,6 +30,7 @@ from kstore.coordinator.transaction.metadata import (
     TransactionMetadata,
     created,
 )
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.transaction.records import read_key, read_value, transaction_record, transaction_tombstone
 from kstore.coordinator.transaction.requests import InitRequest
 from kstore.coordinator.transaction.transaction import (
@@ -65,7 +66,6 @@ from kstore.errors import (
     TransactionalIdNotFoundError,
     UnknownServerError,
 )
-from kstore.isolation import isolated
 from kstore.model import NO_PRODUCER_EPOCH, NO_PRODUCER_ID
 
 logger = logging.getLogger(__name__)

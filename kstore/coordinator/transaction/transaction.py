@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from kstore._native.partition_set import PartitionSet
 from kstore.coordinator.transaction.metadata import TransactionMetadata
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.writes import ProducerEpoch, Record, Ticket, Write
 from kstore.errors import KafkaError
 

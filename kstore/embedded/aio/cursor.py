@@ -7,6 +7,7 @@ from functools import partial
 from time import perf_counter
 
 from kstore._native.batches.record import Record
+from kstore.common.times import Duration, seconds_of
 from kstore.embedded.aio.iterator import LogIterator
 from kstore.embedded.aio.threads import LONGEST_TURN_S, readers, writers
 from kstore.embedded.reading.arguments import limit_of
@@ -15,7 +16,6 @@ from kstore.embedded.reading.cursor_file import Place
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.progress import Progress
 from kstore.errors import NotCachedError, OffsetOutOfRangeError
-from kstore.times import Duration, seconds_of
 
 
 class AsyncCursor:

@@ -10,10 +10,10 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
 from typing import TypeVar
 
-from kstore._native.library.piece import Piece
 from kstore.embedded.aio.threads import readers
 from kstore.embedded.aio.waiting import wait_in_files, wait_in_log
 from kstore.embedded.log import Log
+from kstore.embedded.reading.piece import Piece
 from kstore.embedded.reading.progress import Progress
 from kstore.embedded.readonly.log import LogInFiles
 from kstore.errors import NotCachedError

@@ -13,10 +13,9 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import Record
-from kstore._native.library.encoder import delayed_headers
-from kstore._native.library.piece import Piece
 from kstore._native.storage.file_records import FileSlice
 from kstore.clock import Clock
+from kstore.common.times import Duration, Time, seconds_of
 from kstore.embedded.aio.cursor import AsyncCursor
 from kstore.embedded.aio.iterator import LogIterator
 from kstore.embedded.aio.queue import AsyncQueue
@@ -24,6 +23,7 @@ from kstore.embedded.aio.table import AsyncTable
 from kstore.embedded.aio.threads import LONGEST_TURN_S, Opening, Threads, closers, openers, readers, tenders, writers
 from kstore.embedded.aio.waiting import Signal, wait_in_files, wait_in_log
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
+from kstore.embedded.encoder import delayed_headers
 from kstore.embedded.log import Log
 from kstore.embedded.message import Data, Headers, Message
 from kstore.embedded.options import Reader
@@ -31,12 +31,12 @@ from kstore.embedded.paths.home import check_path
 from kstore.embedded.process.waiting_line import pauses_in_line
 from kstore.embedded.reading.arguments import limit_of
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
+from kstore.embedded.reading.piece import Piece
 from kstore.embedded.reading.sending import Sent, Slice, is_plain
 from kstore.embedded.reading.views.scan import Scan
 from kstore.embedded.readonly.log import LogInFiles, ReadonlyLog
 from kstore.embedded.shared.log import SharedLog
 from kstore.errors import DirectoryInUseError, DiskWaitError, NotCachedError
-from kstore.times import Duration, Time, seconds_of
 
 if TYPE_CHECKING:
     import socket

@@ -9,13 +9,13 @@ from types import TracebackType
 from typing import Self
 from weakref import WeakValueDictionary
 
+from kstore.common.times import Duration, seconds_of
 from kstore.embedded.aio.threads import Pool, Threads, readers
 from kstore.embedded.aio.waiting import deadline_after
 from kstore.embedded.message import Data
 from kstore.embedded.process.closing import close_all
 from kstore.embedded.queues.counting import DelayedJob, QueueCounts
 from kstore.embedded.queues.queue import POLL_S, FailedJob, Job, JobRecord, Queue
-from kstore.times import Duration, seconds_of
 
 # Calls that wait for an fsync at the same time share it.
 CALLING_THREADS = 8

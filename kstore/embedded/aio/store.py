@@ -6,13 +6,13 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Literal, Self, overload
 
 from kstore.clock import Clock
+from kstore.common.times import Time
 from kstore.embedded.aio.log import AsyncLog, AsyncReadonlyLog
 from kstore.embedded.aio.threads import Opening, Threads, openers, readers, tenders, writers
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.views.scan import Offsets, Scan
 from kstore.embedded.readonly.store import ReadonlyStore
 from kstore.embedded.store import LogStore
-from kstore.times import Time
 
 if TYPE_CHECKING:
     from typing import Unpack

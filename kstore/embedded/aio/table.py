@@ -3,11 +3,11 @@
 from collections.abc import AsyncIterator
 
 from kstore._native.batches.record import Record
+from kstore.common.times import Time
 from kstore.embedded.aio.iterator import LogIterator
 from kstore.embedded.aio.threads import Threads, readers
 from kstore.embedded.message import Data, Headers
 from kstore.embedded.reading.views.table import Table
-from kstore.times import Time
 
 
 class AsyncTable:

@@ -5,12 +5,12 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import NoReturn, TypeVar, cast
 
-from kstore._native.library.lookup import Place
 from kstore.client.stores.catalog import ArchivedTopic
 from kstore.embedded.archives.current_manifest import CurrentManifest
 from kstore.embedded.archives.downloads import THREADS, Downloads
 from kstore.embedded.archives.scanning import ArchiveParts, PartitionScan
 from kstore.embedded.reading.isolation import FindCommitted, Isolation, VisibleRange
+from kstore.embedded.reading.lookup import Place
 from kstore.embedded.reading.reader import check_range
 from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
 from kstore.embedded.reading.views.parts import OwnScanner, Parts, Range, Times

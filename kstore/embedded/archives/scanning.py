@@ -5,12 +5,12 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from kstore._native.library.piece import Piece, piece_of
 from kstore.client.stores.archive_files import ArchiveFiles
 from kstore.client.stores.read_ahead import Part as RowPart
 from kstore.client.stores.read_ahead import read_rows
 from kstore.embedded.archives.current_manifest import CurrentManifest
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation, VisibleRange
+from kstore.embedded.reading.piece import Piece, piece_of
 from kstore.embedded.reading.reader import check_range
 from kstore.embedded.reading.views.parts import Part, Parts, Range, Times
 from kstore.log.segment.transaction_index import AbortedTxn

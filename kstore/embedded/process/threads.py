@@ -16,7 +16,7 @@ from time import monotonic
 from types import FrameType
 from typing import NamedTuple
 
-from kstore._native.library.exit_status import fail_at_the_end
+from kstore.embedded.process.exit_status import fail_at_the_end
 from kstore.embedded.process.exiting import call_at_exit, is_multiprocessing_child
 from kstore.embedded.process.green_threads import has_green_threads
 

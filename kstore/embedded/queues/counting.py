@@ -6,11 +6,10 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from kstore._native.batches.record import Record
-from kstore._native.library.encoder import NOT_BEFORE
-from kstore._native.queues.deliveries import ACCEPT, ACKNOWLEDGED, ACQUIRED, AVAILABLE, Change
-from kstore._native.queues.workers import Worker
+from kstore.embedded.encoder import NOT_BEFORE
 from kstore.embedded.queues.damaged_jobs import naming_repair
 from kstore.embedded.queues.stored_queue import StoredQueue
+from kstore.embedded.queues.workers import Worker
 from kstore.embedded.reading.cursor_file import Place, place_after
 from kstore.embedded.reading.isolation import Isolation
 from kstore.embedded.reading.places import check_place, readable_at, stored_at
@@ -18,6 +17,7 @@ from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.reading.source import Source
 from kstore.errors import CorruptRecordError, OffsetOutOfRangeError
+from kstore.log.queues.deliveries import ACCEPT, ACKNOWLEDGED, ACQUIRED, AVAILABLE, Change
 from kstore.model import LONG_MAX
 
 # The mark of a job that the file lists only because of a later one, so that a reset may skip it. Earlier releases

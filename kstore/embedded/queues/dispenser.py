@@ -9,20 +9,8 @@ from contextlib import suppress
 from time import monotonic
 
 from kstore._native.batches.record import Record
-from kstore._native.queues.change_file import last_record
-from kstore._native.queues.deliveries import (
-    ACCEPT,
-    ACKNOWLEDGED,
-    ACQUIRED,
-    ARCHIVED,
-    AVAILABLE,
-    RELEASE,
-    RENEW,
-    Change,
-    merged,
-)
-from kstore._native.queues.workers import Lease
 from kstore.clock import Clock
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.embedded.queues.counting import (
     State,
     awaits_retry,
@@ -40,6 +28,7 @@ from kstore.embedded.queues.poison_jobs import crashed, is_poison, poison_jobs_o
 from kstore.embedded.queues.queue_file import QueueFile, RecoveryPendingError
 from kstore.embedded.queues.resetting import LONGEST_READ_AHEAD, plan_reset
 from kstore.embedded.queues.settings import Settings
+from kstore.embedded.queues.workers import Lease
 from kstore.embedded.reading.places import stored_at
 from kstore.embedded.reading.seams import check_seam
 from kstore.embedded.reading.source import Source
@@ -50,7 +39,18 @@ from kstore.errors import (
     OffsetOutOfRangeError,
     QueueError,
 )
-from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.log.queues.change_file import last_record
+from kstore.log.queues.deliveries import (
+    ACCEPT,
+    ACKNOWLEDGED,
+    ACQUIRED,
+    ARCHIVED,
+    AVAILABLE,
+    RELEASE,
+    RENEW,
+    Change,
+    merged,
+)
 
 logger = logging.getLogger(__name__)
 _rarely = RateLimitedLogger(logger, seconds=3600)

@@ -19,9 +19,9 @@ from functools import lru_cache
 from shlex import quote
 from zlib import crc32
 
-from kstore._native.queues.workers import Worker, open_for_lock
 from kstore._native.storage.file import FileHandle
 from kstore.embedded.process.locks import becomes_true, try_flock
+from kstore.embedded.queues.workers import Worker, open_for_lock
 from kstore.errors import QueueError
 from kstore.log.storage.directory import ERRORS_SUFFIX
 

@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from kstore._native.system import calls
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.embedded.options import Reader
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.queues.stored_queue import read_queue
@@ -21,7 +22,6 @@ from kstore.log.file_table import LEADER_EPOCH_CHECKPOINT, LOCK_FILE, PARTITION_
 from kstore.log.storage.directory import READER_SUFFIXES, DiskDirectory, is_reader_file, offset_of
 from kstore.log.storage.log_dir import CHECKPOINTS
 from kstore.log.storage.reader_files import QUEUE_MAGIC, other_readers
-from kstore.rate_limited_logger import RateLimitedLogger
 
 _rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=3600)
 

@@ -8,16 +8,16 @@ from collections.abc import Iterator
 from itertools import chain
 
 from kstore._native.batches.record import Record
-from kstore._native.library.cursor_commit import checksum_of
-from kstore._native.queues.change_file import last_record
 from kstore.embedded.queues.queue_file import QueueFile
 from kstore.embedded.queues.settings import Settings
+from kstore.embedded.reading.cursor_commit import checksum_of
 from kstore.embedded.reading.places import progress_from, stored_at
 from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.reading.source import Source
 from kstore.embedded.reading.truncation_watch import TruncationWatch
 from kstore.errors import CorruptRecordError, OffsetOutOfRangeError, QueueError
+from kstore.log.queues.change_file import last_record
 from kstore.log.segment.gap_verdict import judge_stored_gap
 
 # A reader passes up to so many records that others have taken. Beyond that a new search is cheaper.

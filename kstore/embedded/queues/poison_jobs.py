@@ -9,8 +9,8 @@ import os
 from time import monotonic
 from weakref import WeakValueDictionary
 
-from kstore._native.queues.deliveries import AVAILABLE, RELEASE, Change, Deliveries
-from kstore._native.queues.workers import Worker, worker_of
+from kstore.embedded.queues.workers import Worker, worker_of
+from kstore.log.queues.deliveries import AVAILABLE, RELEASE, Change, Deliveries
 
 CRASHED = RELEASE
 # A process gets ordinary jobs again after so long, because it may finish none before it has taken several.

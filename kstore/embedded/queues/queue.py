@@ -10,9 +10,10 @@ from typing import Any, NamedTuple, Self, TypeVar
 from weakref import WeakSet
 
 from kstore._native.batches.record import Record
-from kstore._native.library.encoder import bytes_of
-from kstore._native.queues.deliveries import ACCEPT, REJECT, RELEASE, RENEW
 from kstore.clock import Clock
+from kstore.common.rate_limited_logger import RateLimitedLogger
+from kstore.common.times import Duration, seconds_of
+from kstore.embedded.encoder import bytes_of
 from kstore.embedded.message import Data
 from kstore.embedded.process.closing import Closable
 from kstore.embedded.queues.counting import Counter, DelayedJob, QueueCounts
@@ -26,8 +27,7 @@ from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.reading.places import stored_at
 from kstore.embedded.reading.source import Source
 from kstore.errors import ClosedError, JobLostError
-from kstore.rate_limited_logger import RateLimitedLogger
-from kstore.times import Duration, seconds_of
+from kstore.log.queues.deliveries import ACCEPT, REJECT, RELEASE, RENEW
 
 _rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=60)
 

@@ -1,4 +1,4 @@
-"""The file of a queue: a header, a snapshot, and the changes since then (`_native/queues/change_file.pyx`).
+"""The file of a queue: a header, a snapshot, and the changes since then (`log/queues/change_file.pyx`).
 
     header   kstore-queue 1 orders-0 40            262144  \\n [ CRC-32: 4 ]
              format         log      start offset  size
@@ -21,19 +21,19 @@ from contextlib import contextmanager, suppress
 from difflib import get_close_matches
 from shlex import quote
 
-from kstore._native.queues.change_file import ENTRY_SIZE, last_record
-from kstore._native.queues.deliveries import ACQUIRED, ARCHIVED, AVAILABLE, Change, Deliveries
-from kstore._native.queues.workers import Worker
 from kstore._native.storage.new_files import open_file
 from kstore._native.system import calls
 from kstore.embedded.process.guard import Guard
 from kstore.embedded.process.long_wait import LongWait
 from kstore.embedded.queues.error_file import ErrorFile
 from kstore.embedded.queues.stored_queue import MAX_HEADER_BYTES, DamagedHeaderError, Snapshot, StoredQueue
+from kstore.embedded.queues.workers import Worker
 from kstore.embedded.reading.cursor_file import Place
 from kstore.embedded.reading.places import awaits_recovery, last_recovery_id, place_at, warn_of_power_cut
 from kstore.embedded.reading.source import Source
 from kstore.errors import ClosedError, KstoreError, QueueError
+from kstore.log.queues.change_file import ENTRY_SIZE, last_record
+from kstore.log.queues.deliveries import ACQUIRED, ARCHIVED, AVAILABLE, Change, Deliveries
 from kstore.log.recoveries import NO_RECOVERY
 from kstore.log.storage.checkpoint_file import fsync_directory, install_temporary, open_temporary, write_and_close
 from kstore.log.storage.directory import is_reader_file

@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING
 
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
+from kstore.common.late_imports import load
 from kstore.embedded.reading.readable import ReadableLog
-from kstore.late_imports import load
 
 if TYPE_CHECKING:
     from typing import Unpack

@@ -10,13 +10,13 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Protocol
 
-from kstore._native.library.encoder import NOT_BEFORE
 from kstore.clock import Clock
+from kstore.common.rate_limited_logger import RateLimitedLogger
+from kstore.embedded.encoder import NOT_BEFORE
 from kstore.embedded.queues.counting import not_before_ms
 from kstore.embedded.reading.source import Source
 from kstore.embedded.reading.views.table import Table
 from kstore.errors import KafkaStorageError, KstoreError, OffsetConflictError
-from kstore.rate_limited_logger import RateLimitedLogger
 
 _rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=60)
 

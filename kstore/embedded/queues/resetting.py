@@ -9,13 +9,13 @@
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from kstore._native.queues.deliveries import ARCHIVED, AVAILABLE, Change, merged
 from kstore.embedded.queues.counting import READ_AHEAD, find_transaction, offsets_of, undelivered
 from kstore.embedded.queues.stored_queue import StoredQueue, clipped
 from kstore.embedded.reading.cursor_file import Place
 from kstore.embedded.reading.places import place_at
 from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.source import Source
+from kstore.log.queues.deliveries import ARCHIVED, AVAILABLE, Change, merged
 
 # The file has to list the jobs before a running or discarded one that no worker has read. So many are allowed.
 LONGEST_READ_AHEAD = 100_000

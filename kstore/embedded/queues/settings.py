@@ -5,9 +5,9 @@ from functools import partial
 from math import ceil
 from typing import NamedTuple, TypedDict
 
-from kstore._native.queues.deliveries import UNLIMITED, Deliveries
+from kstore.common.times import Duration, seconds_of
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
-from kstore.times import Duration, seconds_of
+from kstore.log.queues.deliveries import UNLIMITED, Deliveries
 
 LARGEST_COUNT = 2**31 - 1
 MAX_UNFINISHED = 10_000

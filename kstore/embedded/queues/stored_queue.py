@@ -9,13 +9,13 @@ from shlex import quote
 from typing import NamedTuple, Self
 from zlib import crc32
 
-from kstore._native.library.cursor_commit import checksum_of
-from kstore._native.queues.change_file import ENTRY_SIZE, ChangeFile, encode_entries, last_record
-from kstore._native.queues.deliveries import ACKNOWLEDGED, Change, Deliveries, merged
+from kstore.embedded.reading.cursor_commit import checksum_of
 from kstore.embedded.reading.cursor_file import Place
 from kstore.embedded.reading.places import check_place, command_for, is_replaced, lost_offset_of, place_at, readable_at
 from kstore.embedded.reading.source import Source
 from kstore.errors import QueueError
+from kstore.log.queues.change_file import ENTRY_SIZE, ChangeFile, encode_entries, last_record
+from kstore.log.queues.deliveries import ACKNOWLEDGED, Change, Deliveries, merged
 from kstore.log.recoveries import NO_RECOVERY
 from kstore.log.storage.directory import LOG_SUFFIX, offset_of
 from kstore.log.storage.reader_files import QUEUE_MAGIC, match_queue_header

@@ -6,6 +6,8 @@ from contextlib import suppress
 from weakref import ref
 
 from kstore._native.batches.record import Record
+from kstore.common.rate_limited_logger import RateLimitedLogger
+from kstore.common.times import Duration, seconds_of
 from kstore.embedded.reading.arguments import limit_of
 from kstore.embedded.reading.cursor_file import Commit, CursorFile, Place, blocked, place_after
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
@@ -30,8 +32,6 @@ from kstore.embedded.reading.source import Source
 from kstore.errors import CursorError, KstoreError, LogTruncatedError, NotCachedError, OffsetOutOfRangeError
 from kstore.log.recoveries import NO_RECOVERY, losses_since
 from kstore.log.segment.gap_verdict import Gap, gap_warning, judge_stored_gap
-from kstore.rate_limited_logger import RateLimitedLogger
-from kstore.times import Duration, seconds_of
 
 logger = logging.getLogger(__name__)
 _rarely = RateLimitedLogger(logger, seconds=60)

@@ -1,4 +1,4 @@
-"""The commit of a cursor, which a program may do for each record. `embedded/reading/cursor_file.py` draws the file.
+"""The commit of a cursor, which a program may do for each record. `cursor_file.py` draws the file.
 
 The file is open only during the call, and is closed however the call ends.
 """

@@ -20,7 +20,7 @@ from typing import NamedTuple
 from zlib import crc32
 
 from kstore._native.batches.record import Record
-from kstore._native.library.cursor_commit import checksum_of, cursor_lines, overwrite, reserve_block
+from kstore.embedded.reading.cursor_commit import checksum_of, cursor_lines, overwrite, reserve_block
 from kstore.errors import CursorError, NotCachedError
 from kstore.log.recoveries import NO_RECOVERY
 from kstore.log.storage.checkpoint_file import fsync_directory, replace_file

@@ -6,8 +6,8 @@ that were appended since. So writers of other keys can neither fail the call nor
 
 from operator import attrgetter
 
-from kstore._native.library.piece import piece_of
 from kstore.embedded.reading import reader
+from kstore.embedded.reading.piece import piece_of
 from kstore.embedded.reading.truncation_watch import TruncationWatch
 from kstore.errors import KafkaStorageError, KstoreError, OffsetOutOfRangeError
 

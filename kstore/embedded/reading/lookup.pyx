@@ -8,8 +8,6 @@ from posix.unistd cimport pread
 
 from kstore._native.batches.batch cimport crc32c_of
 from kstore._native.batches.record cimport Record
-from kstore._native.library.piece cimport Piece, lone_record, new_piece
-from kstore._native.library.read_ahead cimport NO_RUN, Block, extend_reach, follow, read_block
 from kstore._native.libkstore cimport (
     KS_BATCH_BASE_OFFSET,
     KS_BATCH_CRC,
@@ -29,6 +27,8 @@ from kstore._native.libkstore cimport (
 )
 from kstore._native.storage.file cimport FileHandle, read_bytes
 from kstore._native.storage.file_records cimport FileRecords
+from kstore.embedded.reading.piece cimport Piece, lone_record, new_piece
+from kstore.embedded.reading.read_ahead cimport NO_RUN, Block, extend_reach, follow, read_block
 
 from kstore.errors import KafkaError
 

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from kstore._native.batches.record import Record
-from kstore._native.library.cursor_commit import checksum_of
+from kstore.embedded.reading.cursor_commit import checksum_of
 from kstore.embedded.reading.cursor_file import Place, place_after
 from kstore.embedded.reading.isolation import Isolation
 from kstore.embedded.reading.progress import Progress

@@ -1,6 +1,6 @@
 """The way of one reader through a log, piece by piece. All iterators and scans use it, also those for asyncio.
 
-A piece is one buffer. Native code checks its batches and decodes their records (`_native/library/piece.pyx`).
+A piece is one buffer. Native code checks its batches and decodes their records (`piece.pyx`).
 """
 
 import logging
@@ -9,9 +9,9 @@ from itertools import chain, islice
 
 from kstore._native.batches.batch import HEADER_SIZE, iter_batches
 from kstore._native.batches.record import Record
-from kstore._native.library.piece import Piece, has_transaction, piece_of
 from kstore._native.storage.file_records import FileSlice
 from kstore.embedded.reading.isolation import FindCommitted, VisibleRange
+from kstore.embedded.reading.piece import Piece, has_transaction, piece_of
 from kstore.embedded.reading.seams import check_seam
 from kstore.embedded.reading.source import ReadHold, Source
 from kstore.embedded.reading.truncation_watch import TruncationWatch

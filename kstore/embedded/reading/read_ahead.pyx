@@ -10,9 +10,9 @@ from libc.stdint cimport INT64_MAX, int64_t, uint8_t
 from libc.string cimport memcmp
 
 from kstore._native.batches.record cimport Record
-from kstore._native.library.piece cimport Piece, new_piece
 from kstore._native.libkstore cimport KS_BATCH_HEADER_SIZE, ks_add64, ks_batch_size, ks_file_read
 from kstore._native.storage.file cimport FileHandle
+from kstore.embedded.reading.piece cimport Piece, new_piece
 
 from kstore.errors import KafkaError
 

@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import Record
 from kstore._native.storage.new_files import check_link
+from kstore.common.late_imports import load
+from kstore.common.times import Duration, Time, seconds_of, timestamp_ms_of
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.reading.arguments import limit_of, offset_of
 from kstore.embedded.reading.cursor import Cursor
@@ -19,11 +21,9 @@ from kstore.embedded.reading.sending import Sent, Slice, send
 from kstore.embedded.reading.source import Source
 from kstore.embedded.reading.views.table import Table
 from kstore.errors import NoSuchRecordError, OffsetOutOfRangeError
-from kstore.late_imports import load
 from kstore.log.storage.files import TRANSACTIONAL
 from kstore.log.storage.reader_files import other_readers
 from kstore.model import LONG_MAX
-from kstore.times import Duration, Time, seconds_of, timestamp_ms_of
 
 if TYPE_CHECKING:
     import socket

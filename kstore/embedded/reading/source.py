@@ -8,8 +8,6 @@ from weakref import ref
 
 from kstore._native.batches.batch import RecordBatch, iter_batches
 from kstore._native.batches.record import Record
-from kstore._native.library.lookup import Place
-from kstore._native.library.piece import piece_of
 from kstore._native.monitor import Monitor
 from kstore._native.storage.file_records import FileSlice
 from kstore.embedded.message import Message
@@ -17,6 +15,8 @@ from kstore.embedded.reading import reader
 from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, FindCommitted, Isolation
 from kstore.embedded.reading.key_condition import KeyCondition
+from kstore.embedded.reading.lookup import Place
+from kstore.embedded.reading.piece import piece_of
 from kstore.embedded.reading.truncation_watch import TruncationWatch
 from kstore.errors import NotCachedError
 from kstore.log.recoveries import Recovery

@@ -2,7 +2,7 @@ from collections.abc import Callable
 from typing import final
 
 from kstore._native.batches.record import Record
-from kstore._native.library.lookup import Place
+from kstore.embedded.reading.lookup import Place
 
 class PositionsCore:
     def __init__(self, path: str) -> None: ...

@@ -12,10 +12,10 @@ from libc.stdint cimport INT32_MAX, INT64_MAX, int64_t, uint8_t
 from posix.fcntl cimport O_CLOEXEC, O_RDONLY, open as open_file
 
 from kstore._native.libkstore cimport ks_file_changed_ns, ks_file_read
-from kstore._native.library.lookup cimport Place, Search, finder, new_search
-from kstore._native.library.read_ahead cimport block_of
 from kstore._native.storage.file cimport FileHandle
 from kstore._native.storage.index cimport OffsetIndex
+from kstore.embedded.reading.lookup cimport Place, Search, finder, new_search
+from kstore.embedded.reading.read_ahead cimport block_of
 
 import _thread
 import os
@@ -48,7 +48,7 @@ cdef list keepers = []
 
 
 cdef class PositionsCore:
-    """The fields of `embedded/readonly/positions.py`."""
+    """The fields of `positions.py`."""
 
     cdef public OffsetIndex _index
     cdef public list _own

@@ -16,23 +16,23 @@ from functools import lru_cache, partial
 from typing import NamedTuple, TypeVar
 
 from kstore._native.batches.record import Record
-from kstore._native.library.directory_locks import ByteLocks
-from kstore._native.library.file_lookup import FileLookup, FileTimes
-from kstore._native.library.lookup import Place
-from kstore._native.library.shared_page import awaits_flush
 from kstore._native.storage.file_records import FileSlice
 from kstore.embedded.paths.directories import has_segments
+from kstore.embedded.paths.directory_locks import ByteLocks
 from kstore.embedded.process.closing import Closable
 from kstore.embedded.process.wakeup import Wakeup
 from kstore.embedded.queues.queue_source import QueueSource
 from kstore.embedded.reading.isolation import FindCommitted, find_visible
+from kstore.embedded.reading.lookup import Place
 from kstore.embedded.reading.places import last_recovery_id, recoveries_of
 from kstore.embedded.reading.truncation_watch import ChangedBatches, TruncationWatch
 from kstore.embedded.readonly.changes import LONGEST_PAUSE_S, changes, pauses_s
+from kstore.embedded.readonly.file_lookup import FileLookup, FileTimes
 from kstore.embedded.readonly.flushed_end import LAZY_WRITER_S, FlushedEnd, first_unflushed_offset
 from kstore.embedded.readonly.segment import OpenSegment, SegmentPaths
 from kstore.embedded.readonly.tail_warnings import TailWarnings, describe_tail, tail_start
 from kstore.embedded.readonly.transaction_scan import TransactionScan
+from kstore.embedded.shared_page import awaits_flush
 from kstore.errors import (
     ClosedError,
     ConfigError,

@@ -9,9 +9,9 @@ from contextlib import suppress
 
 from kstore._native.batches.batch import HEADER_SIZE
 from kstore._native.batches.record import Record
-from kstore._native.library.lookup import find_record
 from kstore._native.storage.file_records import FileRecords, FileSlice
 from kstore._native.storage.index import TimeIndex
+from kstore.embedded.reading.lookup import find_record
 from kstore.embedded.readonly.positions import Positions
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.segment.end_verdict import EndState, Writer

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from weakref import WeakSet
 
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
+from kstore.common.times import Time
 from kstore.embedded.paths.directories import refuse_partition
 from kstore.embedded.process.closing import Closable
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
@@ -16,7 +17,6 @@ from kstore.embedded.readonly.tail_warnings import TailWarnings
 from kstore.errors import ClosedError, UnknownTopicOrPartitionError
 from kstore.log.dirs.contents import has_partition, partitions_in
 from kstore.model import TopicPartition
-from kstore.times import Time
 
 
 class ReadonlyStore(Closable):

@@ -1,4 +1,4 @@
-"""The rare steps of an append to a shared log, and its flushes. `_native/library/appender.pyx` has the usual append.
+"""The rare steps of an append to a shared log, and its flushes. `appender_core.pyx` has the usual append.
 
 Always true:
 - The files end at the published end, unless the page `is_changing`. If it `has_zeros`, zeros follow that end.
@@ -15,10 +15,17 @@ from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
 from kstore._native.batches.batch import RecordBatch
-from kstore._native.library.appender import AppenderCore, set_size
-from kstore._native.library.directory_locks import UnflushedMarks
-from kstore._native.library.host import check_next_offset
-from kstore._native.library.shared_page import (
+from kstore._native.storage.writeback import start_writeback
+from kstore._native.storage.zeros_ahead import ZerosAhead
+from kstore._native.system import calls
+from kstore.clock import Clock
+from kstore.embedded.host_core import check_next_offset
+from kstore.embedded.paths.directory_locks import UnflushedMarks
+from kstore.embedded.process.descriptors import MAX_UNFLUSHED_SEGMENTS
+from kstore.embedded.process.guard import Guard
+from kstore.embedded.process.long_wait import LongWait
+from kstore.embedded.shared.appender_core import AppenderCore, set_size
+from kstore.embedded.shared_page import (
     FLUSHED_OFFSET,
     HAS_FAILED,
     LEADER_EPOCH,
@@ -28,13 +35,6 @@ from kstore._native.library.shared_page import (
     LogEnd,
     SharedPage,
 )
-from kstore._native.storage.writeback import start_writeback
-from kstore._native.storage.zeros_ahead import ZerosAhead
-from kstore._native.system import calls
-from kstore.clock import Clock
-from kstore.embedded.process.descriptors import MAX_UNFLUSHED_SEGMENTS
-from kstore.embedded.process.guard import Guard
-from kstore.embedded.process.long_wait import LongWait
 from kstore.errors import KafkaStorageError
 from kstore.log.config import LogConfig
 from kstore.log.file_table import SHARED_FILE

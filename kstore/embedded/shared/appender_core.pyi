@@ -4,12 +4,12 @@ from typing import NoReturn, TypeVar, TypeVarTuple
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.builder import BatchBuilder
-from kstore._native.library.directory_locks import UnflushedMarks
-from kstore._native.library.shared_page import SharedPage
 from kstore._native.log.segment import SegmentCore
 from kstore._native.monitor import Monitor
 from kstore._native.storage.file_records import FileRecords
+from kstore.embedded.paths.directory_locks import UnflushedMarks
 from kstore.embedded.shared.appender import Precondition
+from kstore.embedded.shared_page import SharedPage
 
 _Result = TypeVar("_Result")
 _Arguments = TypeVarTuple("_Arguments")
@@ -34,7 +34,7 @@ class AppenderCore(Monitor):
     def _write(self, segment: SegmentCore, batch: RecordBatch) -> None: ...
     def run_exclusive(self, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments) -> _Result: ...
 
-    # The steps that `SharedHost` in `embedded/shared/host.py` adds:
+    # The steps that `SharedHost` in `host.py` adds:
 
     @abstractmethod
     def refuse(self) -> NoReturn:

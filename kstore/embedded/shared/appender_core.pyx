@@ -1,4 +1,4 @@
-"""Appends to a log that several processes share. `embedded/shared/appender.py` has the fields and the rare steps.
+"""Appends to a log that several processes share. `appender.py` has the fields and the rare steps.
 
     check the batch -> lock -> stamp its offset -> write -> publish the end -> unlock
 
@@ -11,17 +11,6 @@ from libc.stdint cimport INT64_MAX, int32_t, int64_t
 
 from kstore._native.batches.batch cimport RecordBatch
 from kstore._native.batches.builder cimport BatchBuilder
-from kstore._native.library.built_check cimport check_built
-from kstore._native.library.shared_page cimport (
-    CHANGING,
-    DURABLE_OFFSET,
-    FLUSHED_OFFSET,
-    HAS_FAILED,
-    HAS_SEVERAL_OPTIONS,
-    LEADER_EPOCH,
-    End,
-    SharedPage,
-)
 from kstore._native.libkstore cimport (
     KS_BATCH_BASE_OFFSET,
     KS_BATCH_LAST_OFFSET_DELTA,
@@ -40,6 +29,17 @@ from kstore._native.storage.file cimport FileHandle
 from kstore._native.storage.file_lock cimport lock_file, unlock_file
 from kstore._native.storage.file_records cimport FileRecords
 from kstore._native.storage.zeros_ahead cimport ZerosAhead
+from kstore.embedded.built_check cimport check_built
+from kstore.embedded.shared_page cimport (
+    CHANGING,
+    DURABLE_OFFSET,
+    FLUSHED_OFFSET,
+    HAS_FAILED,
+    HAS_SEVERAL_OPTIONS,
+    LEADER_EPOCH,
+    End,
+    SharedPage,
+)
 
 from kstore._native.monitor import notice_fork
 from kstore.errors import DiskWaitError

@@ -11,7 +11,20 @@ from functools import partial
 from time import sleep
 
 from kstore._native.batches.batch import RecordBatch
-from kstore._native.library.shared_page import (
+from kstore._native.monitor import notice_fork
+from kstore.clock import Clock
+from kstore.common.rate_limited_logger import RateLimitedLogger
+from kstore.embedded.compacting import check_policy
+from kstore.embedded.process.closing import close_all, take
+from kstore.embedded.process.guard import Guard
+from kstore.embedded.process.late_logging import log_after_steps
+from kstore.embedded.process.long_wait import LongWait
+from kstore.embedded.process.waiting_line import RETRY_S
+from kstore.embedded.shared.appender import Appender
+from kstore.embedded.shared.maintainer import MaintainedLogs, Maintainer
+from kstore.embedded.shared.member_options import MemberOptions, Subject
+from kstore.embedded.shared.membership import MAINTAINER, MEMBER, TURN, Membership
+from kstore.embedded.shared_page import (
     FLUSHED_OFFSET,
     HAS_FAILED,
     HAS_SEVERAL_OPTIONS,
@@ -24,18 +37,6 @@ from kstore._native.library.shared_page import (
     LogEnd,
     SharedPage,
 )
-from kstore._native.monitor import notice_fork
-from kstore.clock import Clock
-from kstore.embedded.compacting import check_policy
-from kstore.embedded.process.closing import close_all, take
-from kstore.embedded.process.guard import Guard
-from kstore.embedded.process.late_logging import log_after_steps
-from kstore.embedded.process.long_wait import LongWait
-from kstore.embedded.process.waiting_line import RETRY_S
-from kstore.embedded.shared.appender import Appender
-from kstore.embedded.shared.maintainer import MaintainedLogs, Maintainer
-from kstore.embedded.shared.member_options import MemberOptions, Subject
-from kstore.embedded.shared.membership import MAINTAINER, MEMBER, TURN, Membership
 from kstore.embedded.single import check_is_single, load_single
 from kstore.embedded.tending import MaintenanceThread
 from kstore.errors import (
@@ -51,7 +52,6 @@ from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.leader_epoch import UNDEFINED_EPOCH
 from kstore.log.storage.disk_space import SMALL_LOAN_BYTES
 from kstore.model import LONG_MAX, TopicPartition
-from kstore.rate_limited_logger import RateLimitedLogger
 
 _rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=3600)
 

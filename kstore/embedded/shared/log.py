@@ -7,9 +7,6 @@ from functools import partial
 from typing import TYPE_CHECKING, NoReturn, Self, SupportsIndex
 
 from kstore._native.batches.record import Record
-from kstore._native.library.file_lookup import FileTimes
-from kstore._native.library.lookup import Place
-from kstore._native.library.shared_page import DURABLE_OFFSET, FLUSHED_OFFSET, HAS_FAILED, LEADER_EPOCH, START_OFFSET
 from kstore._native.monitor import Monitor
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
@@ -19,12 +16,15 @@ from kstore.embedded.paths.home import MEMORY, expand_home
 from kstore.embedded.process.closing import close_all
 from kstore.embedded.process.descriptors import limit_read_files
 from kstore.embedded.reading.key_condition import KeyCondition, OutdatedError
+from kstore.embedded.reading.lookup import Place
 from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
+from kstore.embedded.readonly.file_lookup import FileTimes
 from kstore.embedded.readonly.flushed_end import first_unflushed_offset
 from kstore.embedded.readonly.log import LogInFiles, Names
 from kstore.embedded.shared.appender import Precondition
 from kstore.embedded.shared.host import SharedHost
 from kstore.embedded.shared.member_options import options_of_member
+from kstore.embedded.shared_page import DURABLE_OFFSET, FLUSHED_OFFSET, HAS_FAILED, LEADER_EPOCH, START_OFFSET
 from kstore.embedded.single import ONLY, check_is_single
 from kstore.embedded.writable import AppendBatch, UnflushedWrites, WritableLog
 from kstore.errors import ConfigError, InvalidConfigError

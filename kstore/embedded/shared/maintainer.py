@@ -8,11 +8,11 @@ import os
 from contextlib import suppress
 from typing import NoReturn, cast
 
-from kstore._native.library.appender import set_size
-from kstore._native.library.shared_page import LogEnd
 from kstore._native.storage.file_records import FileRecords
 from kstore.clock import Clock
 from kstore.embedded.host import LocalHost
+from kstore.embedded.shared.appender_core import set_size
+from kstore.embedded.shared_page import LogEnd
 from kstore.embedded.single import lead
 from kstore.errors import CorruptRecordError, KafkaStorageError
 from kstore.log.cleaner import deleted_head

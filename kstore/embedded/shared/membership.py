@@ -24,7 +24,6 @@ from io import FileIO
 from weakref import WeakSet
 from zlib import crc32
 
-from kstore._native.library.shared_page import HAS_SEVERAL_OPTIONS, PAGE_BYTES, SharedPage
 from kstore._native.monitor import Monitor, after_fork
 from kstore._native.storage.new_files import make_log_directory, open_file
 from kstore._native.system import calls
@@ -35,10 +34,11 @@ from kstore._native.system.byte_locks import (
     locked_range,
     try_lock,
 )
+from kstore.common.late_imports import hold_across_forks
 from kstore.embedded.process.locks import becomes_true
 from kstore.embedded.shared.member_options import MemberOptions, Subject
+from kstore.embedded.shared_page import HAS_SEVERAL_OPTIONS, PAGE_BYTES, SharedPage
 from kstore.errors import ConfigError
-from kstore.late_imports import hold_across_forks
 from kstore.log.dirs.dir_lock import holder_of, in_use, pid_in, process_number
 from kstore.log.dirs.mounts import refuse_unmounted
 from kstore.log.file_table import APPENDS_FILE, LOCK_FILE, SHARED_FILE

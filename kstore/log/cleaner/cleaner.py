@@ -12,8 +12,8 @@ from errno import ENOENT
 from functools import cache
 from typing import TYPE_CHECKING, TypeVar
 
+from kstore.common.late_imports import load
 from kstore.errors import CorruptRecordError, DiskWaitError, KafkaError, KafkaStorageError, KstoreError, NotCachedError
-from kstore.late_imports import load
 from kstore.log.agenda import Agenda
 from kstore.log.cleaner import deleted_head
 from kstore.log.cleaner.cleanable import Cleanable, Task, cleanable_part

@@ -6,9 +6,9 @@ a write in progress only hides the newest entries, and so lowers the result. Any
 
 from contextlib import suppress
 
-from kstore._native.queues.change_file import ChangeFile
-from kstore._native.queues.deliveries import Deliveries
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.queues.change_file import ChangeFile
+from kstore.log.queues.deliveries import Deliveries
 from kstore.log.recoveries import losses_since, read_recoveries
 from kstore.log.storage.reader_files import (
     QUEUE_MAGIC,

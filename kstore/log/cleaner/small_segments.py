@@ -6,8 +6,8 @@ segments, or guarantee 7.1 would not hold.
 
 import logging
 
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.rate_limited_logger import RateLimitedLogger
 
 rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=24 * 3600)
 

@@ -28,8 +28,8 @@ from kstore._native.system.byte_locks import (
     try_lock,
     try_lock_as_process,
 )
+from kstore.common.late_imports import hold_across_forks
 from kstore.errors import DirectoryInUseError
-from kstore.late_imports import hold_across_forks
 from kstore.log.file_table import LOCK_FILE
 
 # Above every process id (PID_MAX_LIMIT).

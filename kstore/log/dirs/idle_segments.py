@@ -8,8 +8,8 @@ records below the log start (`deleted_head`). A tiered log rolls too, because on
 from collections.abc import Iterable
 from contextlib import suppress
 
+from kstore.common.isolation import log_failure
 from kstore.errors import KafkaStorageError
-from kstore.isolation import log_failure
 from kstore.log.agenda import Agenda
 from kstore.log.cleaner import deleted_head
 from kstore.log.partition.partition_log import PartitionLog

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from kstore.late_imports import load
+from kstore.common.late_imports import load
 from kstore.log.dirs.parallel import run_all
 from kstore.log.journal.presence import has_journal
 from kstore.log.storage.log_dir import LogDir

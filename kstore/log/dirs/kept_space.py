@@ -4,8 +4,8 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from kstore.common.units import size_text
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.units import size_text
 
 NAMED_TOPICS = 3
 

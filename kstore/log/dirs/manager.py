@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING
 
 from kstore._native.log.flush import Scope
 from kstore._native.storage.file import count_opened_files
+from kstore.common.isolation import isolated
+from kstore.common.late_imports import load
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import KafkaError, KafkaStorageError, NotCachedError
-from kstore.isolation import isolated
-from kstore.late_imports import load
 from kstore.log.agenda import Agenda
 from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import (
@@ -51,7 +52,6 @@ from kstore.log.storage.disk_space import (
 )
 from kstore.log.storage.log_dir import BROKER_POLICY, CHECKPOINTS, DeletedFiles, LogDir
 from kstore.model import LONG_MAX
-from kstore.rate_limited_logger import RateLimitedLogger
 
 if TYPE_CHECKING:
     from kstore.log.cleaner.cleaner import LogCleaner

@@ -4,7 +4,7 @@ import os
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from kstore.late_imports import load
+from kstore.common.late_imports import load
 from kstore.log.journal.presence import has_journal
 from kstore.log.storage.directory import parse_partition_dir_name
 from kstore.model import TopicPartition

@@ -13,8 +13,8 @@ from kstore._native.batches.builder import finish_packed
 from kstore._native.compression_types import COMPRESSION_NAMES
 from kstore._native.log.append_rules import CLIENT, COORDINATOR, AppendRulesCore, CheckedBatch, single_batch
 from kstore._native.log.log import LogAppendInfo
+from kstore.common.late_imports import load
 from kstore.errors import InvalidRecordError, InvalidTimestampError, KstoreError, MessageTooLargeError
-from kstore.late_imports import load
 from kstore.log.config import LogConfig
 from kstore.model import LONG_MAX, NO_TIMESTAMP, TopicPartition
 

@@ -1,4 +1,4 @@
-"""The work for each record of a queue. `kstore/embedded/queues` and `kstore/server/shares` have the rest.
+"""The delivery states of the records of a queue. `kstore/embedded/queues` and `kstore/server/shares` build on them.
 
-In dependency order: deliveries, change_file, workers, share_window.
+In dependency order: deliveries, change_file.
 """

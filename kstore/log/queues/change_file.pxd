@@ -1,8 +1,8 @@
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
 from kstore._native.monitor cimport Monitor
-from kstore._native.queues.deliveries cimport Change, Deliveries
 from kstore._native.storage.file cimport FileHandle
+from kstore.log.queues.deliveries cimport Change, Deliveries
 
 
 cdef class ChangeFile(Monitor):

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import NoReturn, TypeVar, TypeVarTuple
 
 from kstore._native.monitor import Monitor
-from kstore._native.queues.deliveries import Change, Deliveries
+from kstore.log.queues.deliveries import Change, Deliveries
 
 _Result = TypeVar("_Result")
 _Arguments = TypeVarTuple("_Arguments")

@@ -27,10 +27,10 @@ from kstore._native.libkstore cimport (
     ks_store32,
     ks_store64,
 )
-from kstore._native.queues.deliveries cimport ARCHIVED, GAP, Change, Deliveries, Status, new_change
 from kstore._native.status cimport raise_status
 from kstore._native.storage.file cimport FileHandle, open_handle, read_bytes
 from kstore._native.storage.file_lock cimport lock_file, unlock_file
+from kstore.log.queues.deliveries cimport ARCHIVED, GAP, Change, Deliveries, Status, new_change
 
 import os
 

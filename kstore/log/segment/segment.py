@@ -10,6 +10,7 @@ import logging
 from contextlib import suppress
 from functools import partial
 
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.config import SAFE_TIMESTAMP_AHEAD_MS, LogConfig
 from kstore.log.file_table import TRUNCATION_MARK
@@ -22,7 +23,6 @@ from kstore.log.storage.directory import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_I
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
 from kstore.model import LONG_MAX, NO_TIMESTAMP
-from kstore.rate_limited_logger import RateLimitedLogger
 
 __all__ = ["LONG_MAX", "MAX_RELATIVE_OFFSET", "NOT_LOADED", "Segment", "create_segment", "roll_jitter"]
 

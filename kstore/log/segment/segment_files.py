@@ -15,6 +15,7 @@ from contextlib import suppress
 
 from kstore._native.log.segment import SegmentCore
 from kstore._native.storage.index import OffsetIndex, TimeIndex
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.segment.damaged_range import DamagedRange
 from kstore.log.segment.health import SegmentHealth
@@ -25,7 +26,6 @@ from kstore.log.storage.delay import Delay
 from kstore.log.storage.directory import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, file_name
 from kstore.log.storage.files import Directory, Header, OffsetIndexFile, RecordsFile, TimeIndexFile
 from kstore.model import LONG_MAX, NO_TIMESTAMP
-from kstore.rate_limited_logger import RateLimitedLogger
 
 logger = logging.getLogger(__name__)
 _rarely = RateLimitedLogger(logger)

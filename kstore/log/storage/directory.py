@@ -27,7 +27,7 @@ from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.index import OffsetIndex, TimeIndex
 from kstore._native.storage.new_files import check_link, make_directory, open_file
 from kstore._native.system import calls
-from kstore.late_imports import load
+from kstore.common.late_imports import load
 from kstore.log.file_table import is_desktop_file
 from kstore.log.storage.checkpoint_file import (
     TXN_INDEX_SUFFIX,

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from kstore._native.log.fields import LogDirCore
 from kstore._native.system import calls
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import KafkaError, KafkaStorageError
 from kstore.log.file_table import (
     CLEANER_OFFSET_CHECKPOINT,
@@ -30,7 +31,6 @@ from kstore.log.storage.files import Directory
 from kstore.log.storage.lost_pages import mark_failed
 from kstore.log.storage.offset_checkpoint import OffsetCheckpoint
 from kstore.model import TopicPartition
-from kstore.rate_limited_logger import RateLimitedLogger
 
 if TYPE_CHECKING:
     from kstore.log.storage.writeback import Writeback

@@ -14,7 +14,7 @@ from itertools import pairwise
 from threading import Thread
 
 from kstore._native.storage.writeback import PIECE_BYTES, WritebackCore
-from kstore.isolation import isolated
+from kstore.common.isolation import isolated
 from kstore.log.storage.back_pressure import BackPressure, Resume
 from kstore.model import LONG_MAX
 

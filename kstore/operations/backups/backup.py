@@ -4,13 +4,13 @@ import os
 import threading
 from collections.abc import Sequence
 
-from kstore.embedded.backups.building import BackupResult, OnProgress
-from kstore.embedded.backups.mirror import mirror
+from kstore.common.late_imports import load
+from kstore.common.times import Duration, seconds_of
 from kstore.embedded.paths.home import expand_home, is_store_address
 from kstore.embedded.process.descriptors import limit_read_files
 from kstore.errors import BackupError, KstoreError
-from kstore.late_imports import load
-from kstore.times import Duration, seconds_of
+from kstore.operations.backups.building import BackupResult, OnProgress
+from kstore.operations.backups.mirror import mirror
 
 Path = str | os.PathLike[str]
 """The path of a directory, as a str or a path object."""
@@ -53,9 +53,9 @@ def backup(
                 raise ValueError("these options need a store as the target, such as s3://bucket/prefix or file:///path")
             _check_apart(roots, path := os.path.realpath(expand_home(target)))
             return mirror(roots, path, on_progress or (lambda *_: None))
-        load("kstore.embedded.backups.points.running")
-        from kstore.embedded.backups.points.history import History
-        from kstore.embedded.backups.points.running import Run
+        load("kstore.operations.backups.points.running")
+        from kstore.operations.backups.points.history import History
+        from kstore.operations.backups.points.running import Run
 
         history = History(str(target), endpoint=endpoint, region=region)
         if history.address.startswith("file://"):

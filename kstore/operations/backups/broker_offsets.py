@@ -6,10 +6,10 @@ from contextlib import contextmanager
 from time import monotonic, sleep
 
 from kstore._native.system.byte_locks import SHARED, UNLOCKED, locked_range, try_lock
-from kstore.embedded.backups.pins import PATIENCE_S, PAUSE_S, ChangedError
 from kstore.errors import BackupError
 from kstore.log.dirs.dir_lock import is_locked
 from kstore.log.file_table import META_PROPERTIES
+from kstore.operations.backups.pins import PATIENCE_S, PAUSE_S, ChangedError
 from kstore.server.backends.standalone.snapshot_offsets import (
     ANSWERING_BYTE,
     LONGEST_HOLD_MS,

@@ -10,11 +10,6 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kstore._native.storage.new_files import Rights, set_rights
-from kstore.embedded.backups.indexing import Indexing
-from kstore.embedded.backups.pins import Pin
-from kstore.embedded.backups.segment_copy import copy_segment, is_whole
-from kstore.embedded.backups.source import Content, SourceLog
-from kstore.embedded.backups.target import Target, link_or_copy
 from kstore.errors import BackupError
 from kstore.log.file_table import LEADER_EPOCH_CHECKPOINT
 from kstore.log.partition.leader_epoch import LeaderEpochCache
@@ -26,6 +21,11 @@ from kstore.log.storage.directory import (
     DiskDirectory,
     file_name,
 )
+from kstore.operations.backups.indexing import Indexing
+from kstore.operations.backups.pins import Pin
+from kstore.operations.backups.segment_copy import copy_segment, is_whole
+from kstore.operations.backups.source import Content, SourceLog
+from kstore.operations.backups.target import Target, link_or_copy
 
 # The source keeps 1 % of its disk, at most so much.
 SPARE_BYTES = 256 << 20

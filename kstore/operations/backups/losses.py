@@ -4,8 +4,6 @@ import os
 from collections.abc import Mapping
 from itertools import pairwise
 
-from kstore.embedded.backups.pins import ChangedError, list_segments
-from kstore.embedded.backups.source import Content, SourceLog
 from kstore.embedded.reading.places import stored_at
 from kstore.embedded.readonly.log import ReadonlyLog
 from kstore.errors import BackupError
@@ -14,6 +12,8 @@ from kstore.log.file_table import PARTITION_METADATA
 from kstore.log.storage.checkpoint_file import read_file
 from kstore.log.storage.directory import offset_of
 from kstore.model import LONG_MAX
+from kstore.operations.backups.pins import ChangedError, list_segments
+from kstore.operations.backups.source import Content, SourceLog
 
 
 def check_continued(root: str, target: str) -> None:

@@ -6,16 +6,16 @@ from collections.abc import Sequence
 from kstore.cluster import tiered
 from kstore.cluster.metadata_log.metadata_load import read_image
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
-from kstore.embedded.backups.building import BackupResult, Building, OnProgress
-from kstore.embedded.backups.indexing import needs_adoption
-from kstore.embedded.backups.losses import check_continued, check_segments, deleted_topics
-from kstore.embedded.backups.pins import Pins, until_unchanged
-from kstore.embedded.backups.readers import forget_lost_records
-from kstore.embedded.backups.source import Source
-from kstore.embedded.backups.target import Manifest, Target
 from kstore.log.file_table import ADOPT_FILE
 from kstore.log.stored_end import sync_tail
 from kstore.model import LONG_MAX
+from kstore.operations.backups.building import BackupResult, Building, OnProgress
+from kstore.operations.backups.indexing import needs_adoption
+from kstore.operations.backups.losses import check_continued, check_segments, deleted_topics
+from kstore.operations.backups.pins import Pins, until_unchanged
+from kstore.operations.backups.readers import forget_lost_records
+from kstore.operations.backups.source import Source
+from kstore.operations.backups.target import Manifest, Target
 
 logger = logging.getLogger(__name__)
 

@@ -8,9 +8,9 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
-from kstore._native.library.cursor_commit import cursor_lines
 from kstore.embedded.queues.finished import reader_files
 from kstore.embedded.queues.stored_queue import read_queue
+from kstore.embedded.reading.cursor_commit import cursor_lines
 from kstore.embedded.reading.cursor_file import parse_commit
 from kstore.embedded.reading.places import place_at
 from kstore.embedded.readonly.log import ReadonlyLog

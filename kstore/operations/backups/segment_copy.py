@@ -7,14 +7,14 @@ from contextlib import suppress
 from kstore._native.checks.batch_check import BatchCheck
 from kstore._native.storage.file_records import FileRecords
 from kstore._native.system import calls
-from kstore.embedded.backups.pins import ChangedError, Pin
-from kstore.embedded.backups.source import SourceLog
 from kstore.errors import KafkaError
 from kstore.log.segment.batch_walk import feed_sound_batches
 from kstore.log.segment.gap_verdict import Gap, judge_stored_gap
 from kstore.log.segment.segment_reader import BatchPosition
 from kstore.log.storage.directory import offset_of
 from kstore.model import LONG_MAX
+from kstore.operations.backups.pins import ChangedError, Pin
+from kstore.operations.backups.source import SourceLog
 
 CHUNK_BYTES = 1024 * 1024
 # A larger fsync would delay those of a broker on the same disk (rule even-writeback).

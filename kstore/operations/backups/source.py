@@ -19,8 +19,6 @@ from kstore.cluster import tiered
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.metadata_log.metadata_load import check_for_damage
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
-from kstore.embedded.backups.broker_offsets import SnapshotClient, broker_of
-from kstore.embedded.backups.pins import ChangedError, Pin, Pins, list_segments
 from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.queues.finished import first_words, readers_in
 from kstore.embedded.queues.stored_queue import read_queue
@@ -63,6 +61,8 @@ from kstore.log.storage.directory import (
 from kstore.log.storage.reader_files import QUEUE_MAGIC
 from kstore.log.stored_end import writer_of
 from kstore.model import GROUPS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC, TopicPartition
+from kstore.operations.backups.broker_offsets import SnapshotClient, broker_of
+from kstore.operations.backups.pins import ChangedError, Pin, Pins, list_segments
 
 ROOT_FILES = names_in_backup(Location.LOG_DIR)
 PARTITION_FILES = names_in_backup(Location.PARTITION)

@@ -14,11 +14,11 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Produ
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic, TopicMetadata
 
 from kstore._native.batches.record import Record
-from kstore.embedded.forwarding.clients import STEP_S, WAITING, AttemptFailedError, ClientConfig, Clients, SetupError
-from kstore.embedded.forwarding.origin import Portion
-from kstore.embedded.forwarding.position import Landmark, Position, checksum_of, parse_position
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import ForwardError
-from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.operations.forwarding.clients import STEP_S, WAITING, AttemptFailedError, ClientConfig, Clients, SetupError
+from kstore.operations.forwarding.origin import Portion
+from kstore.operations.forwarding.position import Landmark, Position, checksum_of, parse_position
 
 _rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=3600)
 

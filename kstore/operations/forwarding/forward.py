@@ -7,13 +7,13 @@ from collections.abc import Mapping
 from typing import Any
 
 from kstore.cluster.topic_names import validate_topic_name
-from kstore.embedded.forwarding.origin import Origin
+from kstore.common.extras import how_to_install
+from kstore.common.late_imports import load
+from kstore.common.times import Duration, seconds_of
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.reading.readable import READER_NAME, ReadableLog
 from kstore.errors import ConfigError, ForwardError, InvalidTopicError
-from kstore.extras import how_to_install
-from kstore.late_imports import load
-from kstore.times import Duration, seconds_of
+from kstore.operations.forwarding.origin import Origin
 
 # A name has no dot, so that two forwarders never get the same transactional id.
 NAME = r"[A-Za-z0-9_-]{1,100}"
@@ -48,12 +48,12 @@ def forward(
     cursor = f"forward-{topic}" if cursor is None else cursor
     _check_names(topic, name, cursor)
     try:
-        load("confluent_kafka", "kstore.embedded.forwarding.forwarder")
+        load("confluent_kafka", "kstore.operations.forwarding.forwarder")
     except ImportError as error:
         cure = how_to_install("cli", "confluent-kafka")
         raise ForwardError(f"forwarding needs confluent-kafka ({error}): {cure}") from None
-    from kstore.embedded.forwarding.clients import client_config
-    from kstore.embedded.forwarding.forwarder import Forwarder, Route
+    from kstore.operations.forwarding.clients import client_config
+    from kstore.operations.forwarding.forwarder import Forwarder, Route
 
     settings = client_config(bootstrap_servers, config or {})
     with Origin(source.path if isinstance(source, ReadableLog) else expand_home(source), cursor) as origin:

@@ -12,7 +12,9 @@ from contextlib import closing, suppress
 from time import monotonic
 from typing import NamedTuple
 
-from kstore.embedded.forwarding.clients import (
+from kstore.common.rate_limited_logger import RateLimitedLogger
+from kstore.errors import ForwardError
+from kstore.operations.forwarding.clients import (
     STEP_S,
     AttemptFailedError,
     ClientConfig,
@@ -20,12 +22,10 @@ from kstore.embedded.forwarding.clients import (
     SetupError,
     StoppedError,
 )
-from kstore.embedded.forwarding.destination import Destination, ExpiredError, LossError, RefusedError
-from kstore.embedded.forwarding.origin import Origin, Portion, reset_advice
-from kstore.embedded.forwarding.pace import Pace
-from kstore.embedded.forwarding.position import Position
-from kstore.errors import ForwardError
-from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.operations.forwarding.destination import Destination, ExpiredError, LossError, RefusedError
+from kstore.operations.forwarding.origin import Origin, Portion, reset_advice
+from kstore.operations.forwarding.pace import Pace
+from kstore.operations.forwarding.position import Position
 
 CONNECT_S = 120
 # A new connection reads the topic's settings again, and notices a loss at the destination while the log is idle.

@@ -10,7 +10,6 @@ from typing import NamedTuple
 from kstore._native.batches.record import Record
 from kstore.cluster.metadata_log.metadata_load import read_image
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
-from kstore.embedded.forwarding.position import Position
 from kstore.embedded.process.locks import try_flock
 from kstore.embedded.reading.cursor import Cursor
 from kstore.embedded.reading.cursor_file import Place
@@ -23,6 +22,7 @@ from kstore.log.file_table import STAMP_FILE
 from kstore.log.log_id import keep_log_id, read_log_id, read_restore_id
 from kstore.log.segment.end_verdict import Writer
 from kstore.log.stored_end import sync_tail, writer_of
+from kstore.operations.forwarding.position import Position
 
 # The size of a record without its key, value and headers.
 RECORD_BYTES = 10

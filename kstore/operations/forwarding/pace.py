@@ -1,6 +1,6 @@
 """Fits transactions to the link: large enough to fill it, and short enough not to hold back the topic's readers."""
 
-from kstore.embedded.forwarding.origin import Portion
+from kstore.operations.forwarding.origin import Portion
 
 TARGET_S = 10
 FIRST_BYTES = 16 * 1024

@@ -9,8 +9,8 @@ from kstore.client.stores.background import map_ahead
 from kstore.client.stores.catalog import NO_MANIFEST, ArchivedTopic
 from kstore.client.stores.later_objects import find_later_objects, with_later_objects
 from kstore.embedded.archives.walking import Walk, is_still_listed, walk_objects
-from kstore.embedded.verifying.findings import Findings
-from kstore.embedded.verifying.progress import Progress
+from kstore.operations.verifying.findings import Findings
+from kstore.operations.verifying.progress import Progress
 from kstore.remote.envelope import DamagedArchiveError, require
 from kstore.remote.manifest import Manifest
 from kstore.remote.names import MANIFEST, ObjectName

@@ -4,12 +4,6 @@ import os
 from typing import TYPE_CHECKING
 
 from kstore.cluster.image import ClusterImage
-from kstore.embedded.verifying.files import OFFSETS, describe_file, directory_names, file_names
-from kstore.embedded.verifying.findings import Findings
-from kstore.embedded.verifying.metadata_check import METADATA_DIR, MetadataCheck, is_compacted, is_tiered
-from kstore.embedded.verifying.partition_check import PartitionCheck, check_partition
-from kstore.embedded.verifying.progress import Progress
-from kstore.embedded.verifying.segment_check import Situation
 from kstore.errors import ConfigError, CorruptRecordError
 from kstore.log.dirs.lost_list import read_lost
 from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties
@@ -37,6 +31,12 @@ from kstore.log.storage.directory import (
 )
 from kstore.log.stored_end import writer_of
 from kstore.model import TopicPartition, uuid_to_text
+from kstore.operations.verifying.files import OFFSETS, describe_file, directory_names, file_names
+from kstore.operations.verifying.findings import Findings
+from kstore.operations.verifying.metadata_check import METADATA_DIR, MetadataCheck, is_compacted, is_tiered
+from kstore.operations.verifying.partition_check import PartitionCheck, check_partition
+from kstore.operations.verifying.progress import Progress
+from kstore.operations.verifying.segment_check import Situation
 
 if TYPE_CHECKING:
     from kstore.log.journal.waiting import Shortfall

@@ -13,10 +13,10 @@ from kstore.cluster.metadata_log.metadata_load import check_for_damage
 from kstore.cluster.metadata_log.metadata_replay import MAX_BATCH_BYTES
 from kstore.cluster.metadata_log.snapshot import find_snapshots
 from kstore.cluster.records import ImageBuilder
-from kstore.embedded.verifying.findings import Findings
 from kstore.errors import CorruptRecordError, KafkaError
 from kstore.log.segment.batch_walk import walk
 from kstore.model import METADATA_TOPIC
+from kstore.operations.verifying.findings import Findings
 from kstore.protocol.messages.control_records import decode_control_record
 from kstore.protocol.messages.metadata_records import decode_record
 

@@ -11,23 +11,6 @@ from itertools import pairwise, zip_longest
 from typing import TypeVar
 
 from kstore._native.log.producers import ProducerEntry
-from kstore.embedded.verifying.files import (
-    KRAFT_SNAPSHOT,
-    LEADER_EPOCHS,
-    OFFSET_INDEX,
-    OTHER,
-    PRODUCER_SNAPSHOT,
-    SEGMENT,
-    TIME_INDEX,
-    TXN_INDEX,
-    LogFile,
-    partition_files,
-    read_small_file,
-    txn_index_entries,
-)
-from kstore.embedded.verifying.findings import CHANGED, BufferedFindings, Finding, Findings
-from kstore.embedded.verifying.progress import Progress
-from kstore.embedded.verifying.segment_check import LogCheck, SegmentCheck, Situation
 from kstore.errors import CorruptRecordError
 from kstore.log.checks.aborts import index_faults
 from kstore.log.checks.epochs import epoch_at
@@ -48,6 +31,23 @@ from kstore.log.storage.directory import (
 )
 from kstore.log.stored_end import SETTLE_SECONDS, SETTLE_STEP, loss_of_all_segments
 from kstore.model import LONG_MAX, uuid_to_text
+from kstore.operations.verifying.files import (
+    KRAFT_SNAPSHOT,
+    LEADER_EPOCHS,
+    OFFSET_INDEX,
+    OTHER,
+    PRODUCER_SNAPSHOT,
+    SEGMENT,
+    TIME_INDEX,
+    TXN_INDEX,
+    LogFile,
+    partition_files,
+    read_small_file,
+    txn_index_entries,
+)
+from kstore.operations.verifying.findings import CHANGED, BufferedFindings, Finding, Findings
+from kstore.operations.verifying.progress import Progress
+from kstore.operations.verifying.segment_check import LogCheck, SegmentCheck, Situation
 
 T = TypeVar("T")
 

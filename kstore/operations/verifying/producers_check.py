@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.log.producers import ProducerEntry
-from kstore.embedded.verifying.findings import Findings
 from kstore.model import GROUPS_TOPIC, MAX_SEQUENCE
+from kstore.operations.verifying.findings import Findings
 
 # Memory is limited to this many producers. The ones with the oldest batches are dropped first.
 MAX_PRODUCERS = 500_000

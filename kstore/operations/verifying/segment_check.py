@@ -13,10 +13,7 @@ from kstore._native.batches.batch import RecordBatch
 from kstore._native.checks.batch_check import BatchCheck
 from kstore._native.checks.index_check import IndexCheck, OffsetIndexCheck, TimeIndexCheck
 from kstore._native.storage.file_records import FileRecords
-from kstore.embedded.verifying.files import LogFile
-from kstore.embedded.verifying.findings import Findings
-from kstore.embedded.verifying.producers_check import ProducersCheck
-from kstore.embedded.verifying.progress import Progress
+from kstore.common.times import timestamp_text
 from kstore.errors import KafkaError
 from kstore.log.checks.entries import OFFSET_ENTRY, TIME_ENTRY, index_entries
 from kstore.log.segment.batch_walk import (
@@ -32,7 +29,10 @@ from kstore.log.segment.gap_verdict import Gap, judge_stored_gap
 from kstore.log.segment.torn_writes import Rest
 from kstore.log.stored_end import find_end, hide_unused_bytes
 from kstore.model import LONG_MAX
-from kstore.times import timestamp_text
+from kstore.operations.verifying.files import LogFile
+from kstore.operations.verifying.findings import Findings
+from kstore.operations.verifying.producers_check import ProducersCheck
+from kstore.operations.verifying.progress import Progress
 
 INDEXES = (("index", OffsetIndexCheck, OFFSET_ENTRY), ("timeindex", TimeIndexCheck, TIME_ENTRY))
 REBUILD = "delete the file while no broker is running, and the next start rebuilds it"

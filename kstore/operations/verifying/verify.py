@@ -4,13 +4,13 @@ import errno
 import os
 from collections.abc import Iterable
 
+from kstore.common.late_imports import load
 from kstore.embedded.paths.home import expand_home, is_store_address
-from kstore.embedded.verifying.directory_check import DirectoriesCheck, check_one_partition
-from kstore.embedded.verifying.files import is_log_dir, is_partition_dir
-from kstore.embedded.verifying.findings import BufferedFindings, Finding, Findings
-from kstore.embedded.verifying.progress import Progress, SilentProgress
 from kstore.errors import ConfigError
-from kstore.late_imports import load
+from kstore.operations.verifying.directory_check import DirectoriesCheck, check_one_partition
+from kstore.operations.verifying.files import is_log_dir, is_partition_dir
+from kstore.operations.verifying.findings import BufferedFindings, Finding, Findings
+from kstore.operations.verifying.progress import Progress, SilentProgress
 
 
 def verify(
@@ -34,9 +34,9 @@ def verify(
     if any(map(is_store_address, paths)):
         if paths[1:]:
             raise ValueError("the address of a store must be the only path")
-        load("kstore.embedded.archives.walking", "kstore.embedded.verifying.archive_check")
+        load("kstore.embedded.archives.walking", "kstore.operations.verifying.archive_check")
         from kstore.embedded.archives.walking import find_partitions
-        from kstore.embedded.verifying.archive_check import check_archives
+        from kstore.operations.verifying.archive_check import check_archives
 
         partitions = find_partitions(str(paths[0]), topic=topic, endpoint=endpoint, region=region)
         check_archives(partitions, findings, SilentProgress())

@@ -2,7 +2,7 @@
 
 from functools import cache
 
-from kstore.error_names import error_codes
+from kstore.errors.names import error_codes
 from kstore.model import ZERO_UUID
 from kstore.protocol.api_keys import Api
 from kstore.protocol.error_responses.targets import Target, key_of, targets_of

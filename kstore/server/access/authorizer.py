@@ -7,8 +7,8 @@ import logging
 import zlib
 from collections.abc import Iterable, Sequence
 
-from kstore._native.network.connection import Request
 from kstore.cluster.access.acl import CLUSTER_NAME, Action, ResourceType, java_address
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import (
     ClusterAuthorizationError,
     GroupAuthorizationError,
@@ -19,9 +19,9 @@ from kstore.errors import (
 )
 from kstore.errors.kafka_words import worded
 from kstore.protocol.api_keys import api_name
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.access.actions import CLUSTER_ACTIONS, CREATE_ANY_TOPIC, CREATE_TOPIC, DESCRIBE_CLUSTER
 from kstore.server.access.registries import AclRegistry
+from kstore.server.connections.connection import Request
 
 ERRORS: dict[ResourceType, type[KafkaError]] = {
     ResourceType.TOPIC: TopicAuthorizationError,

@@ -1,4 +1,4 @@
-from kstore._native.network.connection cimport Request
+from kstore.server.connections.connection cimport Request
 
 
 cdef class Grants:

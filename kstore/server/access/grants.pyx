@@ -2,7 +2,7 @@
 
 cimport cython
 
-from kstore._native.network.connection cimport Request
+from kstore.server.connections.connection cimport Request
 
 cdef enum:
     # These limit the memory to about 2 MB, because clients choose the names.

@@ -18,9 +18,6 @@ from collections.abc import Callable
 from functools import cache, partial
 from typing import NamedTuple, Protocol
 
-from kstore._native.network.connection import Connection, Request
-from kstore._native.network.memory_budget import MemoryBudget
-from kstore._native.network.tls_stream import TlsStream
 from kstore.errors import SaslAuthenticationError
 from kstore.security.sasl import FindCredential
 from kstore.security.tls import describe_error
@@ -32,6 +29,9 @@ from kstore.server.authentication.secured_listener import SecuredListener
 from kstore.server.authentication.secured_listeners import SecuredListeners
 from kstore.server.authentication.session import SaslSession
 from kstore.server.config.server_config import ServerConfig
+from kstore.server.connections.connection import Connection, Request
+from kstore.server.connections.memory_budget import MemoryBudget
+from kstore.server.connections.tls_stream import TlsStream
 
 LOGIN_MEMORY_BYTES = 16 * 1024 * 1024
 TLS = "TLS"

@@ -10,10 +10,10 @@ import ssl
 from contextlib import suppress
 from typing import NamedTuple
 
-from kstore._native.network.tls_stream import SCRATCH_BYTES, TlsStream
 from kstore._native.system.build import NO_SIGNAL
 from kstore.security.libssl import addresses_of
 from kstore.server.authentication.places import Place
+from kstore.server.connections.tls_stream import SCRATCH_BYTES, TlsStream
 from kstore.server.lazy_threads import LazyThreads
 
 THREADS = 2

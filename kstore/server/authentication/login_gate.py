@@ -10,7 +10,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple, Protocol
 
-from kstore._native.network.connection import PENDING, Connection, Request
 from kstore.errors import InvalidRequestError, SaslAuthenticationError, UnsupportedSaslMechanismError
 from kstore.protocol.api_keys import Api, api_name
 from kstore.protocol.framing import LENGTH_SIZE
@@ -21,6 +20,7 @@ from kstore.protocol.schema import Message
 from kstore.security.sasl import FindCredential, SaslServer
 from kstore.server.authentication.secured_listener import SecuredListener
 from kstore.server.authentication.secured_listeners import SecuredListeners
+from kstore.server.connections.connection import PENDING, Connection, Request
 
 # Time limit for TLS handshake and login together. Java's and librdkafka's clients give up after the same time.
 TIMEOUT_MS = 30_000

@@ -12,8 +12,8 @@ from contextlib import suppress
 from urllib.parse import urlsplit
 
 from kstore.clock import Clock
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import ConfigError
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.security.key_stores import with_java_trust_store
 from kstore.security.oauth.settings import KeySource
 from kstore.security.oauth.signing_keys import KeySet, SigningKey, parse_key_set

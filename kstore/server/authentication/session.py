@@ -12,12 +12,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import Protocol
 
-from kstore._native.network.connection import PENDING, Connection, Request
-from kstore._native.network.sasl_session import SessionCore
 from kstore.client.login import MIN_RENEWAL_INTERVAL_MS
 from kstore.errors import SaslAuthenticationError
 from kstore.protocol.api_keys import Api, api_name
 from kstore.server.authentication.login_gate import TIMEOUT_MS, LoginContext, LoginGate
+from kstore.server.authentication.session_core import SessionCore
+from kstore.server.connections.connection import PENDING, Connection, Request
 
 # Values of `end_ms`.
 ENDED, UNLIMITED = -(2**63), 2**63 - 1

@@ -1,10 +1,10 @@
-"""Checks the end of a SASL session before each request. `server/authentication/session.py` has the rare steps.
+"""Checks the end of a SASL session before each request. `session.py` has the rare steps.
 
 Only a connection whose login has an end gets one, so other connections pay nothing.
 """
 
 from kstore._native.codec.produce_fetch cimport SASL_HANDSHAKE_KEY
-from kstore._native.network.connection cimport Handler, Request, pass_to
+from kstore.server.connections.connection cimport Handler, Request, pass_to
 
 
 cdef class SessionCore(Handler):

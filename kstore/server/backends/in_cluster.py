@@ -7,10 +7,10 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
 
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, ClusterImage
-from kstore.isolation import log_failure
+from kstore.common.isolation import log_failure
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.log.dirs.log_dirs import end_incarnation
 from kstore.model import TopicPartition
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.stalls import TICK_MS
 from kstore.server.context import Context
 from kstore.server.metadata.backend import FollowerLag, MetadataBackend, Periodic, Status

@@ -2,7 +2,7 @@
 """Every configuration key of a broker that Kafka 3.9.1 or 4.4.0 defines, as a table.
 
 A line holds: name, type, default (`-` none, `''` empty), how it can be changed at run time (`ro` not at all, `broker`
-for one broker, `cluster` for one or all) and the valid values (see kstore/config_def.py). If the two versions differ,
+for one broker, `cluster` for one or all) and the valid values (see kstore/common/config_def.py). If the two versions differ,
 the default is 3.9's, and what either accepts is valid. `3` and `4` after the mode mark a key of only that version, `i`
 one that it does not list. Source: KafkaConfig.configDef and DynamicBrokerConfig. A test compares the table with the
 real ones.

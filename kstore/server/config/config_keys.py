@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
-from kstore.config_def import ConfigKey
+from kstore.common.config_def import ConfigKey
 from kstore.server.config.broker_keys import REASONS, SECTIONS
 
 MIB = 1024 * 1024

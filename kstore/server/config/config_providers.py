@@ -11,9 +11,9 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 
+from kstore.common.text_file import EncodingError, decode_text
 from kstore.errors import ConfigError
 from kstore.server.config.properties_file import Property, read_properties
-from kstore.text_file import EncodingError, decode_text
 
 PREFIX = "config.providers."
 CLASSES = "org.apache.kafka.common.config.provider."

@@ -8,7 +8,7 @@ DynamicBrokerConfig.brokerConfigSynonyms).
 from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
-from kstore.config_def import ConfigKey
+from kstore.common.config_def import ConfigKey
 from kstore.log.topic_keys import BROKER_SYNONYMS, TOPIC_KEYS
 from kstore.server.config.config_keys import OWN_KEYS, broker_key, broker_key_names, find_broker_key
 from kstore.server.config.server_config import ServerConfig

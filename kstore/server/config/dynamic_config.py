@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from kstore.cluster.image import ClusterImage
-from kstore.config_def import ConfigKey
+from kstore.common.config_def import ConfigKey
 from kstore.errors import ConfigError, InvalidConfigError, InvalidRequestError
 from kstore.errors.kafka_words import worded, words_of
 from kstore.log.topic_keys import TOPIC_KEYS, validate

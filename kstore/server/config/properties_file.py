@@ -26,7 +26,7 @@ def read_properties(path: str, encoding: str = "latin-1") -> list[Property]:
     # Imported here, because a start without a configuration file does not need them.
     import javaproperties
 
-    from kstore.text_file import EncodingError, decode_text
+    from kstore.common.text_file import EncodingError, decode_text
 
     properties: list[Property] = []
     line = 1

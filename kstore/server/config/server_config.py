@@ -13,10 +13,10 @@ from functools import cache
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from kstore.cluster.zk.security import NO_SECURITY, Security
-from kstore.config_def import ConfigKey, ConfigValue, KeyValue
+from kstore.common.config_def import ConfigKey, ConfigValue, KeyValue
+from kstore.common.extras import START_SCRIPT
+from kstore.common.local_path import is_address
 from kstore.errors import ConfigError, InvalidConfigError
-from kstore.extras import START_SCRIPT
-from kstore.local_path import is_address
 from kstore.log.config import LogConfig
 from kstore.log.file_table import META_PROPERTIES
 from kstore.log.topic_keys import BROKER_SYNONYMS, MIN_ISR_BY_REPLICAS, TOPIC_KEYS, broker_default

@@ -1,5 +1,5 @@
-"""The broker's sockets. This package belongs to the layer of `kstore.server`.
+"""The native side of the broker's connections: their frames, TLS and turns, and the poller that serves them.
 
 In dependency order: sockets, turn_cost, turn_scheduler, memory_budget, frame_buffer, send_queue, connection,
-sasl_session, tls_stream, peer_socket, loop_timer, callbacks, poller.
+tls_stream, peer_socket, loop_timer, callbacks, poller.
 """

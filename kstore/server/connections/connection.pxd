@@ -2,9 +2,9 @@
 
 from cpython.object cimport Py_TYPE, PyTypeObject
 
-from kstore._native.network.frame_buffer cimport EncryptedStream, FrameBuffer
-from kstore._native.network.send_queue cimport SendQueue
-from kstore._native.network.turn_scheduler cimport TurnScheduler, TurnTaker
+from kstore.server.connections.frame_buffer cimport EncryptedStream, FrameBuffer
+from kstore.server.connections.send_queue cimport SendQueue
+from kstore.server.connections.turn_scheduler cimport TurnScheduler, TurnTaker
 
 # connection.pyx draws the transitions of both states.
 cdef enum State:

@@ -4,13 +4,13 @@ from collections.abc import Callable
 from concurrent.futures import Executor
 from typing import Any
 
-from kstore._native.durations import Durations
-from kstore._native.network.frame_buffer import FrameBuffer
-from kstore._native.network.memory_budget import MemoryBudget
-from kstore._native.network.poller import Poller
-from kstore._native.network.tls_stream import TlsStream
-from kstore._native.network.turn_scheduler import TurnScheduler, TurnTaker
 from kstore.errors import InvalidRequestError
+from kstore.server.connections.frame_buffer import FrameBuffer
+from kstore.server.connections.memory_budget import MemoryBudget
+from kstore.server.connections.poller import Poller
+from kstore.server.connections.tls_stream import TlsStream
+from kstore.server.connections.turn_scheduler import TurnScheduler, TurnTaker
+from kstore.server.durations import Durations
 
 PENDING: object
 OUT_OF_MEMORY: str

@@ -44,16 +44,31 @@ from cpython.bytearray cimport PyByteArray_AS_STRING
 from libc.errno cimport EAGAIN, EINTR, errno
 
 from kstore._native.codec.produce_fetch cimport RequestHeader, read_request_header
-from kstore._native.durations cimport Durations
 from kstore._native.libkstore cimport KS_ETRUNCATED
 from kstore._native.lists cimport push, take
-from kstore._native.network.frame_buffer cimport GOT_BYTES, GOT_ERROR, GOT_NOTHING, FrameBuffer
-from kstore._native.network.memory_budget cimport MemoryBudget
-from kstore._native.network.send_queue cimport ALL_SENT, FILE_IS_COLD, SEND_LATER, SOCKET_FAILED, SendQueue, memory_of
-from kstore._native.network.sockets cimport KS_NO_SIGNAL, MSG_DONTWAIT, SHUT_WR, is_socket_error, recv, send, shutdown
-from kstore._native.network.turn_cost cimport note_new_turn, note_request
-from kstore._native.network.turn_scheduler cimport TurnScheduler, TurnTaker
 from kstore._native.system_clock cimport now_ns
+from kstore.server.connections.frame_buffer cimport GOT_BYTES, GOT_ERROR, GOT_NOTHING, FrameBuffer
+from kstore.server.connections.memory_budget cimport MemoryBudget
+from kstore.server.connections.send_queue cimport (
+    ALL_SENT,
+    FILE_IS_COLD,
+    SEND_LATER,
+    SOCKET_FAILED,
+    SendQueue,
+    memory_of,
+)
+from kstore.server.connections.sockets cimport (
+    KS_NO_SIGNAL,
+    MSG_DONTWAIT,
+    SHUT_WR,
+    is_socket_error,
+    recv,
+    send,
+    shutdown,
+)
+from kstore.server.connections.turn_cost cimport note_new_turn, note_request
+from kstore.server.connections.turn_scheduler cimport TurnScheduler, TurnTaker
+from kstore.server.durations cimport Durations
 
 from kstore.errors import InvalidRequestError
 

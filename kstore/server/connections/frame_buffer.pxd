@@ -2,7 +2,7 @@ from cpython.bytearray cimport PyByteArray_AS_STRING
 from libc.stdint cimport uint8_t
 
 from kstore._native.libkstore cimport KS_ETRUNCATED, ks_frame_length
-from kstore._native.network.memory_budget cimport BudgetedBuffer, MemoryBudget
+from kstore.server.connections.memory_budget cimport BudgetedBuffer, MemoryBudget
 
 cdef enum:
     # The size of the length field of a frame.

@@ -1,6 +1,6 @@
 from typing_extensions import Buffer
 
-from kstore._native.network.memory_budget import BudgetedBuffer, MemoryBudget
+from kstore.server.connections.memory_budget import BudgetedBuffer, MemoryBudget
 
 class EncryptedStream:
     def receive(self, buffer: Buffer, position: int, room: int) -> int: ...

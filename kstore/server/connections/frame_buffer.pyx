@@ -20,8 +20,8 @@ from libc.string cimport memcpy, memmove
 
 from kstore._native.buffer cimport load_u16
 from kstore._native.libkstore cimport ks_frame_claim
-from kstore._native.network.memory_budget cimport FIRST_CAPACITY, LARGE, BudgetedBuffer, MemoryBudget, Pool, counted
-from kstore._native.network.sockets cimport receive_from
+from kstore.server.connections.memory_budget cimport FIRST_CAPACITY, LARGE, BudgetedBuffer, MemoryBudget, Pool, counted
+from kstore.server.connections.sockets cimport receive_from
 
 cdef enum:
     # About sixteen batches of 16 KB. A larger buffer would not stay in the processor's cache.

@@ -1,4 +1,4 @@
-from kstore._native.durations cimport Durations
+from kstore.server.durations cimport Durations
 
 
 cdef class LoopTimer:

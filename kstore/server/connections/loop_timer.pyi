@@ -1,6 +1,6 @@
 from collections.abc import Callable
 
-from kstore._native.durations import Durations
+from kstore.server.durations import Durations
 
 class LoopTimer:
     def __init__(self, delays: Durations, now_ns: int, cpu_clock: Callable[[], int]) -> None: ...

@@ -2,7 +2,7 @@
 
 cimport cython
 
-from kstore._native.durations cimport Durations
+from kstore.server.durations cimport Durations
 
 cdef enum:
     BUSY_INTERVAL_NS = 20_000_000

@@ -1,5 +1,5 @@
-from kstore._native.codec.client_connection cimport ClientConnectionCore, Transport
-from kstore._native.network.frame_buffer cimport EncryptedStream
+from kstore.client.connection_core cimport ClientConnectionCore, Transport
+from kstore.server.connections.frame_buffer cimport EncryptedStream
 
 
 cdef class PeerSocket(Transport):

@@ -1,9 +1,9 @@
 import socket
 from collections.abc import Callable
 
-from kstore._native.network.poller import Poller
-from kstore._native.network.tls_stream import TlsStream
 from kstore.client.connection import ClientConnection, Response
+from kstore.server.connections.poller import Poller
+from kstore.server.connections.tls_stream import TlsStream
 
 class PeerSocket:
     def __init__(

@@ -6,8 +6,8 @@ A follower's response goes from the socket to the fetcher, and the next request 
 cimport cython
 from libc.errno cimport EAGAIN, EINTR, errno
 
-from kstore._native.codec.client_connection cimport ClientConnectionCore, Transport
-from kstore._native.network.sockets cimport KS_NO_SIGNAL, MSG_DONTWAIT, receive_from, send_to
+from kstore.client.connection_core cimport ClientConnectionCore, Transport
+from kstore.server.connections.sockets cimport KS_NO_SIGNAL, MSG_DONTWAIT, receive_from, send_to
 
 from os import strerror
 

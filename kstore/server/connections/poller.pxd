@@ -1,7 +1,7 @@
 from libc.stdint cimport uint32_t
 
-from kstore._native.network.loop_timer cimport LoopTimer
-from kstore._native.network.turn_scheduler cimport TurnScheduler
+from kstore.server.connections.loop_timer cimport LoopTimer
+from kstore.server.connections.turn_scheduler cimport TurnScheduler
 
 cdef extern from "ks_system.h" nogil:
     ctypedef union EventData:

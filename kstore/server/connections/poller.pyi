@@ -3,9 +3,9 @@ from collections.abc import Callable
 from concurrent.futures import Executor
 from typing import Any
 
-from kstore._native.network.callbacks import Callbacks
-from kstore._native.network.loop_timer import LoopTimer
-from kstore._native.network.turn_scheduler import TurnScheduler
+from kstore.server.connections.callbacks import Callbacks
+from kstore.server.connections.loop_timer import LoopTimer
+from kstore.server.connections.turn_scheduler import TurnScheduler
 
 class Poller:
     def __init__(self, loop: asyncio.AbstractEventLoop, turns: TurnScheduler) -> None: ...

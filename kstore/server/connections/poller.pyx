@@ -11,11 +11,11 @@ cimport cython
 from libc.errno cimport errno
 from posix.unistd cimport close
 
-from kstore._native.network.callbacks cimport Callbacks
-from kstore._native.network.connection cimport Connection
-from kstore._native.network.peer_socket cimport PeerSocket
-from kstore._native.network.turn_scheduler cimport TurnScheduler
 from kstore._native.system_clock cimport now_ns
+from kstore.server.connections.callbacks cimport Callbacks
+from kstore.server.connections.connection cimport Connection
+from kstore.server.connections.peer_socket cimport PeerSocket
+from kstore.server.connections.turn_scheduler cimport TurnScheduler
 
 cdef extern from "ks_system.h" nogil:
     enum: KS_ADD, KS_CHANGE, KS_REMOVE, KS_READABLE, KS_WRITABLE, KS_BROKEN

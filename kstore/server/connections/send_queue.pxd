@@ -1,4 +1,4 @@
-from kstore._native.network.frame_buffer cimport EncryptedStream
+from kstore.server.connections.frame_buffer cimport EncryptedStream
 
 cdef enum SendResult:
     ALL_SENT

@@ -19,11 +19,11 @@ from libc.string cimport memcpy
 
 from kstore._native.libkstore cimport KS_ENOTCACHED, ks_file_read
 from kstore._native.lists cimport push, shorten
-from kstore._native.network.frame_buffer cimport EncryptedStream
-from kstore._native.network.sockets cimport KS_NO_SIGNAL, KS_SEND_MORE, MSG_DONTWAIT, is_socket_error, send_to
 from kstore._native.status cimport raise_status
 from kstore._native.storage.file cimport share_uncached_file_systems
 from kstore._native.system_clock cimport now_ns
+from kstore.server.connections.frame_buffer cimport EncryptedStream
+from kstore.server.connections.sockets cimport KS_NO_SIGNAL, KS_SEND_MORE, MSG_DONTWAIT, is_socket_error, send_to
 
 from functools import partial
 from os import strerror

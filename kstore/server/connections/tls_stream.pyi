@@ -1,8 +1,8 @@
 import socket
 import ssl
 
-from kstore._native.network.frame_buffer import EncryptedStream
 from kstore.security.libssl import SessionAddresses
+from kstore.server.connections.frame_buffer import EncryptedStream
 
 SCRATCH_BYTES: int
 

@@ -16,8 +16,8 @@ from libc.stdint cimport uint8_t, uintptr_t
 from libc.string cimport memcpy, memset
 from posix.uio cimport iovec
 
-from kstore._native.network.frame_buffer cimport EncryptedStream
-from kstore._native.network.sockets cimport KS_NO_SIGNAL, MSG_DONTWAIT, QUICK_COPY, receive_from
+from kstore.server.connections.frame_buffer cimport EncryptedStream
+from kstore.server.connections.sockets cimport KS_NO_SIGNAL, MSG_DONTWAIT, QUICK_COPY, receive_from
 
 from os import strerror
 from ssl import SSLError, SSLWantReadError

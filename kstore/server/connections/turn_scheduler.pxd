@@ -1,4 +1,4 @@
-from kstore._native.network.turn_cost cimport TurnCost
+from kstore.server.connections.turn_cost cimport TurnCost
 
 
 cdef class TurnEnd:

@@ -22,8 +22,8 @@ from cpython.list cimport PyList_GET_ITEM
 
 from kstore._native.codec.produce_fetch cimport FETCH_KEY, PRODUCE_KEY
 from kstore._native.lists cimport keep_spare, push, take, take_spare
-from kstore._native.network.turn_cost cimport estimate_ns, unknown_cost
 from kstore._native.system_clock cimport now_ns
+from kstore.server.connections.turn_cost cimport estimate_ns, unknown_cost
 
 cdef enum:
     # The time for the requests of a common turn, and again for its large responses.

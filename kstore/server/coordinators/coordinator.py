@@ -11,11 +11,11 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
-from kstore._native.java_hash import partition_for
+from kstore.common.isolation import isolated
 from kstore.errors import KafkaError, NotCoordinatorError
-from kstore.isolation import isolated
 from kstore.model import TopicPartition
 from kstore.server.coordinators.internal_topic import InternalTopic, create_internal_topic, missing_brokers_text
+from kstore.server.java_hash import partition_for
 
 if TYPE_CHECKING:
     from kstore.server.coordinators.shard_runner import ShardRunner

@@ -1,9 +1,9 @@
 from libc.stdint cimport int32_t, int64_t
 
-from kstore._native.replica.partition cimport PartitionCore
-from kstore._native.requests.effects cimport EffectsCore
-from kstore._native.requests.purgatory cimport OffsetWatch
-from kstore._native.requests.watchers cimport Waiter
+from kstore.replica.partition_core cimport PartitionCore
+from kstore.server.waiting.effects_core cimport EffectsCore
+from kstore.server.waiting.purgatory_core cimport OffsetWatch
+from kstore.server.waiting.watchers cimport Waiter
 
 
 cdef class OwnAppend(Waiter):

@@ -4,11 +4,11 @@ cimport cython
 from libc.stdint cimport int64_t
 
 from kstore._native.log.log cimport LogAppendInfo, LogCore
-from kstore._native.replica.partition cimport PartitionCore
-from kstore._native.requests.effects cimport EffectsCore
-from kstore._native.requests.purgatory cimport OffsetWatch
-from kstore._native.requests.watchers cimport Waiter
 from kstore._native.system_clock cimport now_ms_of
+from kstore.replica.partition_core cimport PartitionCore
+from kstore.server.waiting.effects_core cimport EffectsCore
+from kstore.server.waiting.purgatory_core cimport OffsetWatch
+from kstore.server.waiting.watchers cimport Waiter
 
 from kstore._native.log import append_rules
 from kstore.errors import DiskWaitError, KafkaError, NotLeaderOrFollowerError, RequestTimedOutError

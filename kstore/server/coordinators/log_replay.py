@@ -10,7 +10,7 @@ from concurrent.futures import Executor
 from contextlib import suppress
 from typing import Protocol
 
-from kstore._native.groups.last_records import KeptRecord, LastRecords
+from kstore.coordinator.last_records import KeptRecord, LastRecords
 from kstore.errors import CorruptRecordError
 from kstore.errors.frames import drop_frames
 from kstore.protocol.messages.group_records import OffsetCommitValue

@@ -2,7 +2,7 @@ from abc import abstractmethod
 from collections.abc import Callable
 from typing import ClassVar
 
-from kstore._native.partition_set import PartitionSet
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.writes import Marker
 from kstore.errors import KafkaError
 from kstore.model import TopicPartition

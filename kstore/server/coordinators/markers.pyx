@@ -8,15 +8,15 @@ cimport cython
 from libc.stdint cimport int64_t
 
 from kstore._native.log.producers cimport ProducerEntry, ProducerStateCore
-from kstore._native.partition_set cimport PartitionSet
-from kstore._native.replica.partition cimport PartitionCore
-from kstore._native.requests.coordinator_append cimport OwnAppend
 from kstore._native.system_clock cimport now_ms_of
+from kstore.coordinator.transaction.partition_set cimport PartitionSet
+from kstore.replica.partition_core cimport PartitionCore
+from kstore.server.coordinators.coordinator_append cimport OwnAppend
 
 from kstore._native.batches.builder import control_batch
 from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER
-from kstore._native.requests import coordinator_append
 from kstore.errors import InvalidProducerEpochError
+from kstore.server.coordinators import coordinator_append
 
 cdef int ALL_REPLICAS = coordinator_append.ALL_REPLICAS, TIMEOUT_MS = coordinator_append.TIMEOUT_MS
 

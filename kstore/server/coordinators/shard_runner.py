@@ -3,7 +3,7 @@
 The shard decides, and this module does what it decided. Writes complete in the order of their decisions, and a response
 that depends on a write is sent after it. Deadlines use the monotonic clock, stored timestamps use wall time.
 
-`_native/requests/shard_runner.pyx` has the steps of every request, and calls this module for the rare ones.
+`shard_runner_core.pyx` has the steps of every request, and calls this module for the rare ones.
 """
 
 import asyncio
@@ -14,18 +14,18 @@ from collections.abc import Callable, Sequence
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar
 
-from kstore._native.requests.coordinator_append import CoordinatorAppend
-from kstore._native.requests.shard_runner import ShardRunnerCore, send_responses
+from kstore.common.isolation import isolated
 from kstore.coordinator.writes import Ticket, Write
 from kstore.errors import (
     CoordinatorNotAvailableError,
     KafkaError,
     NotCoordinatorError,
 )
-from kstore.isolation import isolated
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
+from kstore.server.coordinators.coordinator_append import CoordinatorAppend
 from kstore.server.coordinators.log_replay import load
+from kstore.server.coordinators.shard_runner_core import ShardRunnerCore, send_responses
 from kstore.server.coordinators.shared_batch import SharedBatch
 
 if TYPE_CHECKING:

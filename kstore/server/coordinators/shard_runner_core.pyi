@@ -21,7 +21,7 @@ class ShardRunnerCore:
     def _set_clock(self) -> int: ...
     def _set_timer(self) -> int: ...
 
-    # The steps that `ShardRunner` in `server/coordinators/shard_runner.py` adds:
+    # The steps that `ShardRunner` in `shard_runner.py` adds:
 
     @abstractmethod
     def write_markers(self, markers: Sequence[Any]) -> None:

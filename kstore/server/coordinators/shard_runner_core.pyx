@@ -1,22 +1,22 @@
 """The steps of each request to a coordinator: ask the shard, append its records, report their results, respond.
 
 Writes complete in the order of their decisions, and a response that depends on a write is sent after it.
-`server/coordinators/shard_runner.py` explains the fields, and has loading, shared batches, failures and the timer.
+`shard_runner.py` explains the fields, and has loading, shared batches, failures and the timer.
 """
 
 from libc.stdint cimport int64_t
 
 from kstore._native.batches.builder cimport BatchBuilder, plain_builder
-from kstore._native.requests.context cimport config_of
-from kstore._native.requests.coordinator_append cimport OwnAppend
 from kstore._native.system_clock cimport monotonic_ms_of, now_ms_of
+from kstore.server.context_fields cimport config_of
+from kstore.server.coordinators.coordinator_append cimport OwnAppend
 
 from functools import partial
 
-from kstore._native.requests.coordinator_append import ALL_REPLICAS, CoordinatorAppend
-from kstore._native.requests.markers import marker_batch
+from kstore.common.isolation import log_failure
 from kstore.errors.frames import drop_frames
-from kstore.isolation import log_failure
+from kstore.server.coordinators.coordinator_append import ALL_REPLICAS, CoordinatorAppend
+from kstore.server.coordinators.markers import marker_batch
 
 
 cpdef int send_responses(object decision) except -1:

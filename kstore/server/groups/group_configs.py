@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
-from kstore.config_def import ConfigKey, KeyValue
+from kstore.common.config_def import ConfigKey, KeyValue
 from kstore.coordinator.group.config import Timing
 from kstore.coordinator.group.results import CONSUMER, SHARE
 from kstore.errors import InvalidConfigError

@@ -6,9 +6,9 @@ decoding the request. With thousands of idle consumers, heartbeats are most of i
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from kstore._native.network.connection import Request
 from kstore.server.access.actions import READ_GROUP
 from kstore.server.access.authorizer import Authorizer
+from kstore.server.connections.connection import Request
 
 if TYPE_CHECKING:
     from kstore.coordinator.group.classic.membership import MemberSession

@@ -5,12 +5,12 @@ KIP-98
 Kafka: KafkaApis.handleAddOffsetsToTxnRequest, AddOffsetsToTxnRequest.json
 """
 
-from kstore._native.network.connection import Request
-from kstore._native.partition_set import PartitionSet
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.model import GROUPS_TOPIC, TopicPartition
 from kstore.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest, AddOffsetsToTxnResponse
 from kstore.server.access.actions import READ_GROUP, WRITE_TRANSACTIONAL_ID
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.pending_response import PendingResponse
 from kstore.server.responses.respond import respond

@@ -12,9 +12,7 @@ from asyncio.tasks import sleep
 from collections.abc import Sequence
 from functools import cache
 
-from kstore._native.network.connection import PENDING, Request
-from kstore._native.partition_set import PartitionSet
-from kstore._native.requests.addition import PartitionResult, ProducerAdditionCore, TopicResult
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import (
     NONE,
@@ -28,7 +26,9 @@ from kstore.model import INTERNAL_TOPICS, TopicPartition
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest, AddPartitionsToTxnResponse
 from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import CLUSTER_ACTION, WRITE_TOPIC, WRITE_TRANSACTIONAL_ID
+from kstore.server.connections.connection import PENDING, Request
 from kstore.server.context import Context
+from kstore.server.handlers.add_partitions_to_txn_core import PartitionResult, ProducerAdditionCore, TopicResult
 from kstore.server.responses.respond import respond, run_for
 from kstore.server.responses.transaction_errors import transaction_error_code
 

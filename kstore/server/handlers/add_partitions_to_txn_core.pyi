@@ -2,12 +2,12 @@ from abc import abstractmethod
 from typing import ClassVar, NamedTuple
 
 from kstore._native.codec.wire import Program
-from kstore._native.network.connection import Request
-from kstore._native.partition_set import PartitionSet
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import KafkaError
 from kstore.model import TopicPartition
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 
 class PartitionResult(NamedTuple):
@@ -28,7 +28,7 @@ class ProducerAdditionCore:
     def complete(self, error: KafkaError | None) -> None: ...
     def response(self, code: int, other_codes: dict[TopicPartition, int] | None) -> bytes: ...
 
-    # The steps that `ProducerAddition` in `server/handlers/add_partitions_to_txn.py` adds:
+    # The steps that `ProducerAddition` in `add_partitions_to_txn.py` adds:
 
     producer_type: ClassVar[type[ProducerEpoch]]
     internal_topics: ClassVar[frozenset[str]]

@@ -1,18 +1,18 @@
 """The AddPartitionsToTxn request of a producer. Kafka Streams sends dozens for each commit.
 
-`server/handlers/add_partitions_to_txn.py` has the refusals, and the requests of brokers.
+`add_partitions_to_txn.py` has the refusals, and the requests of brokers.
 """
 
 from kstore._native.codec.wire cimport new_row
-from kstore._native.network.connection cimport Request
-from kstore._native.partition_set cimport PartitionSet
-from kstore._native.requests.context cimport config_of
+from kstore.coordinator.transaction.partition_set cimport PartitionSet
+from kstore.server.connections.connection cimport Request
+from kstore.server.context_fields cimport config_of
 
 from collections import namedtuple
 
 from kstore._native.codec.produce_fetch import encode_response_header
 from kstore._native.codec.wire import encode
-from kstore._native.network.connection import PENDING
+from kstore.server.connections.connection import PENDING
 
 # Rows of AddPartitionsToTxnResponse.
 PartitionResult = namedtuple("PartitionResult", ["partition_index", "partition_error_code"])

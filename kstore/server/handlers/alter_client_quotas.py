@@ -10,13 +10,13 @@ stricter. Unlike in Kafka, an entity that is twice in a request is not changed, 
 
 import ipaddress
 
-from kstore._native.network.connection import Request
 from kstore.cluster.quotas.entity import Entity, parts_of
 from kstore.cluster.quotas.keys import QuotaChanges, check_value, keys_of
 from kstore.errors import InvalidRequestError, KafkaError
 from kstore.errors.frames import drop_frames
 from kstore.protocol.messages.alter_client_quotas import AlterClientQuotasRequest, AlterClientQuotasResponse
 from kstore.server.access.actions import ALTER_CLUSTER_CONFIGS
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, respond_later
 

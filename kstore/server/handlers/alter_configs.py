@@ -7,7 +7,6 @@ Kafka: ConfigAdminManager.preprocess, ConfigurationControlManager.legacyAlterCon
 
 from collections.abc import Mapping
 
-from kstore._native.network.connection import Request
 from kstore.cluster.image import GROUP_RESOURCE, TOPIC_RESOURCE
 from kstore.errors import NONE, KafkaError
 from kstore.errors.kafka_words import client_message
@@ -15,6 +14,7 @@ from kstore.protocol.messages.alter_configs import AlterConfigsRequest, AlterCon
 from kstore.server.access.actions import ALTER_CLUSTER_CONFIGS, ALTER_GROUP_CONFIGS, ALTER_TOPIC_CONFIGS
 from kstore.server.alter_configs import FindKey, Wish, change_configs
 from kstore.server.config.dynamic_config import after_replacement
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
 

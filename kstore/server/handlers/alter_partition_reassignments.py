@@ -8,7 +8,6 @@ Kafka: KafkaController.processApiPartitionReassignment, AlterPartitionReassignme
 
 from collections.abc import Mapping
 
-from kstore._native.network.connection import Request
 from kstore.errors import NONE, KafkaError, UnknownTopicOrPartitionError
 from kstore.errors.kafka_words import client_message, worded
 from kstore.model import TopicPartition
@@ -17,6 +16,7 @@ from kstore.protocol.messages.alter_partition_reassignments import (
     AlterPartitionReassignmentsResponse,
 )
 from kstore.server.access.actions import ALTER_CLUSTER
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, respond_later
 

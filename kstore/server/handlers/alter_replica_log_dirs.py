@@ -5,11 +5,11 @@ KIP-113: a replica is copied to another log directory of this broker, and the re
 Kafka: KafkaApis.handleAlterReplicaLogDirsRequest, ReplicaManager.alterReplicaLogDirs, AlterReplicaLogDirsRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.errors import NONE
 from kstore.model import TopicPartition
 from kstore.protocol.messages.alter_replica_log_dirs import AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse
 from kstore.server.access.actions import ALTER_CLUSTER
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 

@@ -5,7 +5,6 @@ KIP-932: sets the start offsets of a group without members, and forgets all its 
 Kafka: KafkaApis.handleAlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.coordinator.group.topics import PartitionId
 from kstore.errors import (
     InvalidRequestError,
@@ -19,6 +18,7 @@ from kstore.server.access.actions import (
     READ_GROUP,
     READ_TOPIC,
 )
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import error_fields, respond_later
 

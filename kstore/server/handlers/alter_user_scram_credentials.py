@@ -8,7 +8,6 @@ The changes of one user succeed or fail together. Unlike in Kafka, every broker 
 broker accepts both mechanisms of a user in one request.
 """
 
-from kstore._native.network.connection import Request
 from kstore.cluster.access.users import MECHANISMS, CredentialChanges
 from kstore.errors import DuplicateResourceError, KafkaError, RequestTimedOutError, UnsupportedSaslMechanismError
 from kstore.errors.frames import drop_frames
@@ -18,6 +17,7 @@ from kstore.protocol.messages.alter_user_scram_credentials import (
 )
 from kstore.security.scram_credential import ScramCredential
 from kstore.server.access.actions import ALTER_CLUSTER
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
 from kstore.server.time_slices import TimeSlices

@@ -11,7 +11,6 @@ import re
 from functools import lru_cache
 from typing import NamedTuple
 
-from kstore._native.network.connection import Request
 from kstore.errors import (
     NONE,
     InvalidRequestError,
@@ -25,6 +24,7 @@ from kstore.protocol.headers import encode_response_header
 from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kstore.replica.peer_questions import WATCHDOG_CLIENT
 from kstore.server.apis import APIS, Apis, Served
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.metadata.backend import Features
 from kstore.server.responses.respond import respond

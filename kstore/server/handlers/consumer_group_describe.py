@@ -10,16 +10,16 @@ Clients go on to DescribeGroups after GROUP_ID_NOT_FOUND, and after UNSUPPORTED_
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from kstore._native.network.connection import Request
+from kstore.common.steps import Steps
 from kstore.coordinator.group.topics import PartitionId, by_topic
 from kstore.errors import KafkaError, UnsupportedVersionError
 from kstore.protocol.messages.consumer_group_describe import ConsumerGroupDescribeRequest
 from kstore.protocol.messages.consumer_group_describe import ConsumerGroupDescribeResponse as Response
 from kstore.server.access.actions import DESCRIBE_GROUP, GROUP_ACTIONS
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.assigned_topics import visible_topics
 from kstore.server.responses.respond import error_fields, respond_in_slices
-from kstore.steps import Steps
 
 if TYPE_CHECKING:
     from kstore.coordinator.group.consumer.describing import MemberDescription

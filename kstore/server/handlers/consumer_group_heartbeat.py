@@ -9,8 +9,8 @@ import logging
 from collections.abc import Awaitable
 from functools import partial
 
-from kstore._native.network.connection import Request
 from kstore.cluster.image import GROUP_VERSION
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.coordinator.group.requests import JOIN_EPOCH, HeartbeatRequest, check_counts
 from kstore.coordinator.group.results import HeartbeatResult
 from kstore.coordinator.group.topics import by_topic
@@ -20,8 +20,8 @@ from kstore.protocol.messages.consumer_group_heartbeat import (
     ConsumerGroupHeartbeatRequest,
     ConsumerGroupHeartbeatResponse,
 )
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.access.actions import DESCRIBE_TOPIC, READ_GROUP
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.live_brokers import client_host
 from kstore.server.responses.pending_response import PendingResponse

@@ -5,7 +5,6 @@ KIP-140, KIP-290 prefixes (1)
 Kafka: AclApis.handleCreateAcls, CreateAclsRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.cluster.access.acl import Acl
 from kstore.cluster.access.networks import NETWORKS_FROM
 from kstore.cluster.access.records import acl_from_fields
@@ -14,6 +13,7 @@ from kstore.errors.frames import drop_frames
 from kstore.errors.kafka_words import client_message
 from kstore.protocol.messages.create_acls import CreateAclsRequest, CreateAclsResponse
 from kstore.server.access.actions import ALTER_CLUSTER
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
 

@@ -5,9 +5,9 @@ KIP-48, KIP-373 tokens of another owner (3)
 Kafka: KafkaApis.handleCreateTokenRequest, CreateDelegationTokenRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.errors import DelegationTokenAuthDisabledError, DelegationTokenRequestNotAllowedError
 from kstore.protocol.messages.create_delegation_token import CreateDelegationTokenRequest, CreateDelegationTokenResponse
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 

@@ -7,7 +7,6 @@ Kafka: ControllerApis.createPartitions, ReplicationControlManager.createPartitio
 
 from collections import Counter
 
-from kstore._native.network.connection import Request
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import Placement, TooManyRecordsError, check_size, grow_topic
 from kstore.errors import NONE, InvalidRequestError, KafkaError, PartlyRefusedError, UnknownTopicOrPartitionError
@@ -16,6 +15,7 @@ from kstore.errors.kafka_words import client_message, worded
 from kstore.protocol.messages.create_partitions import CreatePartitionsRequest, CreatePartitionsResponse
 from kstore.protocol.schema import Message
 from kstore.server.access.actions import ALTER_TOPIC
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
 

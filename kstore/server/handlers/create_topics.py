@@ -11,7 +11,6 @@ All topics of a request that are accepted are one change of the metadata; each o
 from collections import Counter
 from collections.abc import Hashable
 
-from kstore._native.network.connection import Request
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TooManyRecordsError, TopicCreation, TopicSize
 from kstore.errors import (
@@ -30,6 +29,7 @@ from kstore.protocol.messages.create_topics import CreateTopicsRequest, CreateTo
 from kstore.protocol.schema import Message
 from kstore.server.access.actions import DESCRIBE_TOPIC_CONFIGS
 from kstore.server.config.dynamic_config import check_topic
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.metadata.catalog import describe_applied
 from kstore.server.responses.respond import respond_later

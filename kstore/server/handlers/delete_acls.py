@@ -7,7 +7,6 @@ Kafka: AclApis.handleDeleteAcls, DeleteAclsRequest.json
 
 from asyncio.tasks import sleep
 
-from kstore._native.network.connection import Request
 from kstore.cluster.access.acl import Acl
 from kstore.cluster.access.acl_filter import AclFilter
 from kstore.cluster.access.records import acl_fields
@@ -15,6 +14,7 @@ from kstore.errors import NONE, KafkaError
 from kstore.errors.kafka_words import client_message
 from kstore.protocol.messages.delete_acls import DeleteAclsRequest, DeleteAclsResponse
 from kstore.server.access.actions import ALTER_CLUSTER
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
 

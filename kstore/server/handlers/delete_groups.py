@@ -5,11 +5,11 @@ KIP-229: a group without members is deleted with its offsets; error messages (3)
 Kafka: KafkaApis.handleDeleteGroupsRequest, GroupCoordinator.handleDeleteGroups, DeleteGroupsRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.coordinator.group.results import ErrorCodes
 from kstore.errors import KafkaError
 from kstore.protocol.messages.delete_groups import DeleteGroupsRequest, DeleteGroupsResponse
 from kstore.server.access.actions import DELETE_GROUP
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.pending_response import PendingResponse
 from kstore.server.responses.respond import respond, run_for

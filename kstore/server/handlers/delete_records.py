@@ -15,7 +15,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
-from kstore._native.network.connection import PENDING, Request
+from kstore.common.steps import Steps
 from kstore.errors import (
     InvalidTopicError,
     KafkaError,
@@ -31,12 +31,12 @@ from kstore.protocol.messages.delete_records import DeleteRecordsRequest, Delete
 from kstore.protocol.schema import as_structs
 from kstore.replica.partition import Partition
 from kstore.server.access.actions import DELETE_TOPIC
+from kstore.server.connections.connection import PENDING, Request
 from kstore.server.context import Context
 from kstore.server.responses.failure import kept_body
 from kstore.server.responses.respond import complete_request, respond, run_for
 from kstore.server.time_slices import in_slices, run_slice
 from kstore.server.waiting.purgatory import DelayedRequest
-from kstore.steps import Steps
 
 INVALID_LOW_WATERMARK = -1
 

@@ -5,7 +5,6 @@ KIP-932: a group without members forgets whole topics
 Kafka: KafkaApis.handleDeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.errors import (
     KafkaError,
     UnknownTopicOrPartitionError,
@@ -16,6 +15,7 @@ from kstore.server.access.actions import (
     DELETE_GROUP,
     READ_TOPIC,
 )
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import error_fields, respond_later
 

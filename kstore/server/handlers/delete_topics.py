@@ -8,7 +8,6 @@ Kafka: ControllerApis.deleteTopics, ReplicationControlManager.deleteTopics, Dele
 from collections import Counter
 from typing import NamedTuple
 
-from kstore._native.network.connection import Request
 from kstore.cluster.access.acl import Action
 from kstore.cluster.image import ClusterImage, TopicImage
 from kstore.cluster.topic_changes import delete_topics
@@ -24,6 +23,7 @@ from kstore.model import ZERO_UUID, uuid_to_text
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
 from kstore.protocol.schema import Message
 from kstore.server.access.actions import DELETE_ANY_TOPIC, DELETE_TOPIC, DESCRIBE_TOPIC
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, respond_later
 

@@ -5,7 +5,6 @@ KIP-140, KIP-290 prefixes (1)
 Kafka: AclApis.handleDescribeAcls, DescribeAclsRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.cluster.access.acl import Acl, Pattern
 from kstore.cluster.access.acl_filter import AclFilter
 from kstore.cluster.access.rules import group_by_pattern
@@ -13,6 +12,7 @@ from kstore.errors import KafkaError
 from kstore.errors.kafka_words import client_message
 from kstore.protocol.messages.describe_acls import DescribeAclsRequest, DescribeAclsResponse
 from kstore.server.access.actions import DESCRIBE_CLUSTER
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 

@@ -8,7 +8,6 @@ Kafka: ClientQuotasImage.describe, DescribeClientQuotasRequest.json
 from collections import Counter
 from functools import partial
 
-from kstore._native.network.connection import Request
 from kstore.cluster.quotas.entity import (
     CLIENT_ID,
     ENTITY_TYPES,
@@ -23,6 +22,7 @@ from kstore.cluster.quotas.keys import QuotaValues
 from kstore.errors import InvalidRequestError, KafkaError, UnsupportedVersionError
 from kstore.protocol.messages.describe_client_quotas import DescribeClientQuotasRequest, DescribeClientQuotasResponse
 from kstore.server.access.actions import DESCRIBE_CLUSTER_CONFIGS
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, respond_after
 

@@ -6,10 +6,10 @@ Kafka: KafkaApis.handleDescribeCluster, AuthHelper.computeDescribeClusterRespons
 """
 
 from kstore import __version__
-from kstore._native.network.connection import Request
 from kstore.errors import NONE, ClusterAuthorizationError, MismatchedEndpointTypeError, UnsupportedEndpointTypeError
 from kstore.protocol.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 from kstore.server.access.actions import DESCRIBE_CLUSTER
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.live_brokers import brokers
 from kstore.server.responses.problems import find_problems

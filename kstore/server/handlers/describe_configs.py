@@ -7,10 +7,10 @@ Kafka: ConfigHelper.scala, DescribeConfigsRequest.json
 
 from collections.abc import Collection, Hashable
 
-from kstore._native.network.connection import Request
 from kstore.cluster.access.acl import CLUSTER_NAME, Action
 from kstore.cluster.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.topic_names import validate_topic_name
+from kstore.common.steps import Steps
 from kstore.errors import InvalidRequestError, KafkaError, UnknownTopicOrPartitionError
 from kstore.errors.kafka_words import client_message
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
@@ -19,12 +19,12 @@ from kstore.server.config.broker_loggers import describe_loggers
 from kstore.server.config.config_keys import find_broker_key, reason_for
 from kstore.server.config.describe_config import ConfigEntry, describe_broker, describe_cluster_default
 from kstore.server.config.dynamic_config import check_broker_name, find_topic_key
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.groups.group_configs import describe_group
 from kstore.server.metadata.catalog import describe_applied
 from kstore.server.responses.respond import respond_in_slices, respond_later
 from kstore.server.time_slices import in_slices
-from kstore.steps import Steps
 
 # ConfigResource.java
 BROKER_LOGGER_RESOURCE = 8

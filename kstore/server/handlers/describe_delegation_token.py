@@ -5,11 +5,11 @@ KIP-48, KIP-373 tokens of another owner (3)
 Kafka: KafkaApis.handleDescribeTokensRequest, DescribeDelegationTokenRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.protocol.messages.describe_delegation_token import (
     DescribeDelegationTokenRequest,
     DescribeDelegationTokenResponse,
 )
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.handlers.create_delegation_token import token_error_code
 from kstore.server.responses.respond import respond

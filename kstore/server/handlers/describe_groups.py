@@ -11,9 +11,9 @@ consumer protocol, for which clients use ConsumerGroupDescribe.
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from kstore._native.groups.rows import DescribedMember
-from kstore._native.network.connection import Request
+from kstore.common.steps import Steps
 from kstore.coordinator.group.results import CLASSIC, GroupDescription
+from kstore.coordinator.group.rows import DescribedMember
 from kstore.errors import NONE, GroupIdNotFoundError, KafkaError
 from kstore.errors.frames import drop_frames
 from kstore.errors.kafka_words import client_message, worded
@@ -21,9 +21,9 @@ from kstore.protocol.messages.describe_groups import DescribeGroupsRequest, Desc
 from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import DESCRIBE_GROUP, GROUP_ACTIONS
 from kstore.server.access.authorizer import OPERATIONS_NOT_ASKED
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_in_slices
-from kstore.steps import Steps
 
 NOT_FOUND_FROM = 6
 DEAD = "Dead"

@@ -11,17 +11,17 @@ from collections.abc import Container, Mapping
 from itertools import starmap
 from typing import NamedTuple
 
-from kstore._native.network.connection import Request
+from kstore.common.steps import Steps
 from kstore.errors import KafkaStorageError
 from kstore.log.storage.log_dir import LogDir
 from kstore.model import LONG_MAX
 from kstore.protocol.messages.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResponse
 from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import DESCRIBE_CLUSTER
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, respond_later
 from kstore.server.time_slices import in_slices
-from kstore.steps import Steps
 
 VOLUME_FROM = 4
 

@@ -9,16 +9,16 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from kstore._native.log.producers import ProducerEntry
-from kstore._native.network.connection import Request
-from kstore._native.requests.producer_rows import few_producer_rows, producer_rows
 from kstore.cluster.topic_names import validate_topic_name
+from kstore.common.steps import Steps
 from kstore.errors import KafkaError
 from kstore.protocol.messages.describe_producers import DescribeProducersRequest, DescribeProducersResponse
 from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import READ_TOPIC
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
+from kstore.server.handlers.describe_producers_core import few_producer_rows, producer_rows
 from kstore.server.responses.respond import respond_in_slices
-from kstore.steps import Steps
 
 PartitionResponse = DescribeProducersResponse.PartitionResponse
 

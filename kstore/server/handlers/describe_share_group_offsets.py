@@ -7,7 +7,6 @@ Kafka: KafkaApis.handleDescribeShareGroupOffsetsRequest, DescribeShareGroupOffse
 An unknown group, topic or partition is no error, and has the start offset -1.
 """
 
-from kstore._native.network.connection import Request
 from kstore.coordinator.share_state.state import NO_STATE, UNSET, ShareState
 from kstore.errors import (
     GroupIdNotFoundError,
@@ -20,6 +19,7 @@ from kstore.server.access.actions import (
     DESCRIBE_GROUP,
     DESCRIBE_TOPIC,
 )
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import error_fields, respond_later
 from kstore.server.shares.lags import end_offsets

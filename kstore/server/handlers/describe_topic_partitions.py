@@ -8,7 +8,6 @@ DescribeTopicPartitionsRequest.json
 
 from typing import NamedTuple
 
-from kstore._native.network.connection import Request
 from kstore.cluster.image import TopicImage
 from kstore.cluster.topic_names import validate_topic_name
 from kstore.errors import NONE, InvalidRequestError, InvalidTopicError, UnknownTopicOrPartitionError
@@ -19,6 +18,7 @@ from kstore.protocol.messages.describe_topic_partitions import (
 )
 from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import DESCRIBE_TOPIC, TOPIC_ACTIONS
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.live_brokers import kept_descriptions, partition_state
 from kstore.server.responses.respond import respond

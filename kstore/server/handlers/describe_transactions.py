@@ -5,10 +5,10 @@ KIP-664
 Kafka: TransactionCoordinator.handleDescribeTransactions, DescribeTransactionsRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.errors import KafkaError
 from kstore.protocol.messages.describe_transactions import DescribeTransactionsRequest, DescribeTransactionsResponse
 from kstore.server.access.actions import DESCRIBE_TOPIC, DESCRIBE_TRANSACTIONAL_ID
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 

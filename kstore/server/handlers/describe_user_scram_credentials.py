@@ -8,7 +8,6 @@ Kafka: ScramImage.describe, DescribeUserScramCredentialsRequest.json
 from collections import Counter
 from functools import partial
 
-from kstore._native.network.connection import Request
 from kstore.cluster.access.users import MECHANISM_IDS, Credentials
 from kstore.errors import DuplicateResourceError, KafkaError, ResourceNotFoundError
 from kstore.protocol.messages.describe_user_scram_credentials import (
@@ -16,6 +15,7 @@ from kstore.protocol.messages.describe_user_scram_credentials import (
     DescribeUserScramCredentialsResponse,
 )
 from kstore.server.access.actions import DESCRIBE_CLUSTER
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, respond_after
 

@@ -8,7 +8,6 @@ ReplicationControlManager.electLeaders, ElectLeadersRequest.json
 
 from functools import cache
 
-from kstore._native.network.connection import Request
 from kstore.cluster.controller.controller_decisions import PREFERRED, UNCLEAN
 from kstore.errors import (
     NONE,
@@ -22,6 +21,7 @@ from kstore.errors.kafka_words import client_message, worded
 from kstore.model import TopicPartition
 from kstore.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
 from kstore.server.access.actions import ALTER_CLUSTER
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
 

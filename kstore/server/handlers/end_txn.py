@@ -7,11 +7,11 @@ Kafka: KafkaApis.handleEndTxnRequest, EndTxnRequest.json
 
 from typing import TYPE_CHECKING
 
-from kstore._native.network.connection import Request
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import KafkaError
 from kstore.protocol.messages.end_txn import EndTxnRequest, EndTxnResponse
 from kstore.server.access.actions import WRITE_TRANSACTIONAL_ID
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.new_producer_id import with_producer_id
 from kstore.server.responses.pending_response import PendingResponse

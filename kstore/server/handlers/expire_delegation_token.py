@@ -5,8 +5,8 @@ KIP-48
 Kafka: KafkaApis.handleExpireTokenRequest, ExpireDelegationTokenRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.protocol.messages.expire_delegation_token import ExpireDelegationTokenRequest, ExpireDelegationTokenResponse
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.handlers.create_delegation_token import token_error_code
 from kstore.server.responses.respond import respond

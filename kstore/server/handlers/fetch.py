@@ -4,17 +4,13 @@ API 1, versions 4-18. KIP-73 throttled replicas, KIP-98 isolation levels, KIP-22
 KIP-392 reading from followers, KIP-516 topic ids, KIP-595 diverging epochs, KIP-903 broker epochs of followers, KIP-951
 current leader. Kafka: KafkaApis.handleFetchRequest, ReplicaManager.readFromLog, DelayedFetch, FetchRequest.json.
 
-`_native/requests/fetch.pyx` has the path of every fetch, and calls this module for the rare steps.
+`fetch_core.pyx` has the path of every fetch, and calls this module for the rare steps.
 """
 
 from functools import partial
 
 from kstore._native.codec.produce_fetch import FetchPayload, FetchResult
 from kstore._native.log.log import FetchData
-from kstore._native.network.connection import PENDING, Request
-from kstore._native.requests.fetch import Fetch, FetchHandlerCore
-from kstore._native.requests.fetch_session import FetchPartition
-from kstore._native.requests.grants import Grants
 from kstore._native.storage.file_records import FileSlice
 from kstore.cluster.access.acl import CLUSTER_NAME
 from kstore.errors import (
@@ -34,7 +30,10 @@ from kstore.replica.partition import Partition
 from kstore.replica.peer_questions import CHECK_RACK, READ_RACK, TAIL_RACK
 from kstore.replica.read_replica import SELECTORS, Selector
 from kstore.server.access.actions import CLUSTER_ACTION, READ_TOPIC
+from kstore.server.access.grants import Grants
+from kstore.server.connections.connection import PENDING, Request
 from kstore.server.context import Context
+from kstore.server.handlers.fetch_core import Fetch, FetchHandlerCore
 from kstore.server.network.inter_broker_listener import may_be_from_broker
 from kstore.server.replication.followed import is_followed
 from kstore.server.responses.failure import fail_request
@@ -42,6 +41,7 @@ from kstore.server.responses.fetch_result import error_result, refuse_fetch
 from kstore.server.responses.leader_hints import FETCH_FROM as HINTS_FROM
 from kstore.server.responses.leader_hints import NodeEndpoint, hint_leaders
 from kstore.server.responses.respond import run_for
+from kstore.server.waiting.fetch_session_core import FetchPartition
 
 # A check of a segment answers the questions of other brokers for this long, besides their pause.
 FRESH_CHECK_MS = 5_000

@@ -3,14 +3,14 @@ from libc.stdint cimport int32_t, int64_t
 from kstore._native.codec.produce_fetch cimport FetchPayload, FetchResponseWriter, FetchResult
 from kstore._native.log.log cimport FetchData, LogCore
 from kstore._native.log.recent_records cimport RecentRecords
-from kstore._native.network.connection cimport Handler, Request
-from kstore._native.replica.leader cimport FollowerTraffic
-from kstore._native.replica.partition cimport PartitionCore
-from kstore._native.requests.effects cimport EffectsCore
-from kstore._native.requests.fetch_session cimport FetchPartition, FetchSessionCacheCore, FetchSession, SessionTopic
-from kstore._native.requests.grants cimport Grants
-from kstore._native.requests.quotas cimport ByteCounter, ByteQuotas
-from kstore._native.requests.watchers cimport Waiter
+from kstore.replica.leader_core cimport FollowerTraffic
+from kstore.replica.partition_core cimport PartitionCore
+from kstore.server.access.grants cimport Grants
+from kstore.server.connections.connection cimport Handler, Request
+from kstore.server.quotas.client_quotas_core cimport ByteCounter, ByteQuotas
+from kstore.server.waiting.effects_core cimport EffectsCore
+from kstore.server.waiting.fetch_session_core cimport FetchPartition, FetchSessionCacheCore, FetchSession, SessionTopic
+from kstore.server.waiting.watchers cimport Waiter
 
 
 cdef class FetchHandlerCore(Handler):

@@ -2,17 +2,17 @@ from abc import abstractmethod
 
 from kstore._native.codec.produce_fetch import FetchPayload, FetchResult
 from kstore._native.log.log import FetchData
-from kstore._native.network.connection import Request
-from kstore._native.requests.fetch_session import FetchPartition
-from kstore._native.requests.grants import Grants
 from kstore._native.storage.file_records import FileSlice
 from kstore.errors import KafkaError, OffsetOutOfRangeError
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.page_cache_warmup import Warmup
 from kstore.replica.partition import Partition
+from kstore.server.access.grants import Grants
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.handlers.fetch import CopyReads, ReplicaSelector, TailReads
 from kstore.server.responses.leader_hints import NodeEndpoint
+from kstore.server.waiting.fetch_session_core import FetchPartition
 
 class FetchHandlerCore:
     def __init__(self, context: Context, *, may_read: Grants, may_follow: Grants, cluster_name: str) -> None: ...
@@ -20,7 +20,7 @@ class FetchHandlerCore:
     def context(self) -> Context: ...
     def __call__(self, context: Context, request: Request) -> object: ...
 
-    # The steps that `FetchHandler` in `server/handlers/fetch.py` adds:
+    # The steps that `FetchHandler` in `fetch.py` adds:
 
     @abstractmethod
     def refuse_unless_broker(self, request: Request, payload: FetchPayload) -> object:

@@ -5,7 +5,7 @@ each, and `respond` copies them from the ring into the response. A fetch with to
 then reads again. A partition needs an object only for an error, or for records that are not in the ring.
 
 `Fetch` has the common steps. `ConsumerFetch` and `FollowerFetch` have those in which the two differ, and
-`server/handlers/fetch.py` the rare ones: errors, throttles, other replicas, and records that are not in the page cache.
+`fetch.py` the rare ones: errors, throttles, other replicas, and records that are not in the page cache.
 """
 
 cimport cython
@@ -29,22 +29,21 @@ from kstore._native.libkstore cimport ks_frame_claim
 from kstore._native.lists cimport push, shorten
 from kstore._native.log.log cimport FetchData, LogCore
 from kstore._native.log.recent_records cimport RecentRecords
-from kstore._native.network.connection cimport Handler, Request
-from kstore._native.replica.leader cimport LeaderCore, ReplicaState
-from kstore._native.replica.partition cimport PartitionCore, partition_in, start_for_clients
-from kstore._native.replica.prefetch cimport PREFETCHED
-from kstore._native.requests.context cimport config_of
-from kstore._native.requests.fetch_session cimport FetchPartition, FetchSession, SessionTopic
-from kstore._native.requests.grants cimport Grants
-from kstore._native.requests.quotas cimport ByteCounter
-from kstore._native.requests.traffic cimport TopicTraffic, traffic_of
-from kstore._native.requests.watchers cimport Waiter
 from kstore._native.storage.file_records cimport FileSlice
 from kstore._native.system_clock cimport monotonic_ms_of
+from kstore.replica.leader_core cimport LeaderCore, ReplicaState
+from kstore.replica.partition_core cimport PartitionCore, partition_in, start_for_clients
+from kstore.replica.prefetch cimport PREFETCHED
+from kstore.server.access.grants cimport Grants
+from kstore.server.connections.connection cimport Handler, Request
+from kstore.server.context_fields cimport config_of
+from kstore.server.quotas.client_quotas_core cimport ByteCounter
+from kstore.server.traffic cimport TopicTraffic, traffic_of
+from kstore.server.waiting.fetch_session_core cimport FetchPartition, FetchSession, SessionTopic
+from kstore.server.waiting.watchers cimport Waiter
 
 from kstore._native.compression_types import ZSTD
 from kstore._native.log.log import HIGH_WATERMARK, LOG_END, TXN_COMMITTED
-from kstore._native.network.connection import PENDING
 from kstore.errors import (
     InconsistentTopicIdError,
     KafkaError,
@@ -53,6 +52,7 @@ from kstore.errors import (
     UnsupportedCompressionTypeError,
 )
 from kstore.model import BEYOND_LOG_END, READ_COMMITTED
+from kstore.server.connections.connection import PENDING
 
 cdef enum:
     ZSTD_FROM = 10

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
-from kstore._native.network.connection import Request
+from kstore.common.steps import Steps
 from kstore.errors import (
     NONE,
     CoordinatorNotAvailableError,
@@ -25,12 +25,12 @@ from kstore.protocol.api_keys import Api
 from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import CLUSTER_ACTION, DESCRIBE_GROUP, DESCRIBE_TRANSACTIONAL_ID
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.coordinators.coordinator import Coordinator
 from kstore.server.responses.live_brokers import brokers, partition_state
 from kstore.server.responses.respond import ResponseSteps, respond, respond_in_slices
 from kstore.server.time_slices import in_slices
-from kstore.steps import Steps
 
 AnyCoordinator = Coordinator[Any]
 

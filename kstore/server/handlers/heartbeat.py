@@ -5,10 +5,10 @@ KIP-345 static members (3)
 Kafka: KafkaApis.handleHeartbeatRequest, GroupCoordinator.handleHeartbeat, HeartbeatRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.errors import KafkaError
 from kstore.protocol.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from kstore.server.access.actions import READ_GROUP
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 

@@ -8,7 +8,6 @@ IncrementalAlterConfigsRequest.json
 
 from collections.abc import Mapping
 
-from kstore._native.network.connection import Request
 from kstore.errors import NONE
 from kstore.errors.kafka_words import client_message
 from kstore.protocol.messages.incremental_alter_configs import (
@@ -17,6 +16,7 @@ from kstore.protocol.messages.incremental_alter_configs import (
 )
 from kstore.server.alter_configs import FindKey, Wish
 from kstore.server.config.dynamic_config import Operation, after_operations
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.handlers.alter_configs import change_allowed
 from kstore.server.responses.respond import respond_later

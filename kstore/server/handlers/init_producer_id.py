@@ -5,7 +5,6 @@ KIP-98, KIP-360 the producer's own id and epoch, which count for transactions on
 Kafka: KafkaApis.handleInitProducerIdRequest, TransactionCoordinator.handleInitProducerId, InitProducerIdRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.coordinator.transaction.requests import InitRequest
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import (
@@ -15,6 +14,7 @@ from kstore.errors import (
 from kstore.protocol.messages.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
 from kstore.server.access.actions import IDEMPOTENT_WRITE, WRITE_TOPIC, WRITE_TRANSACTIONAL_ID
 from kstore.server.access.authorizer import Authorizer
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.new_producer_id import with_producer_id
 from kstore.server.responses.pending_response import PendingResponse

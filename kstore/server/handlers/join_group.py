@@ -6,12 +6,12 @@ KIP-559 protocol type (7), KIP-800 reasons (8), KIP-814 a returning leader skips
 Kafka: KafkaApis.handleJoinGroupRequest, GroupCoordinatorAdapter.joinGroup, JoinGroupRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.coordinator.group.requests import JoinRequest
 from kstore.coordinator.group.results import JoinResult
 from kstore.errors import KafkaError, MemberIdRequiredError
 from kstore.protocol.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from kstore.server.access.actions import READ_GROUP
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.live_brokers import client_host
 from kstore.server.responses.pending_response import PendingResponse

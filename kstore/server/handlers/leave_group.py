@@ -5,12 +5,12 @@ KIP-345 several members at once (3), KIP-800 reasons (5)
 Kafka: KafkaApis.handleLeaveGroupRequest, LeaveGroupRequest.normalizedData, LeaveGroupResponse.java
 """
 
-from kstore._native.network.connection import Request
 from kstore.coordinator.group.requests import LeavingMember
 from kstore.coordinator.group.results import LeaveResult
 from kstore.errors import KafkaError
 from kstore.protocol.messages.leave_group import LeaveGroupRequest, LeaveGroupResponse
 from kstore.server.access.actions import READ_GROUP
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.pending_response import PendingResponse
 from kstore.server.responses.respond import respond

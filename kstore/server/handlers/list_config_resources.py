@@ -7,11 +7,11 @@ Kafka: KafkaApis.handleListConfigResources, ListConfigResourcesRequest.json
 
 from collections.abc import Iterable
 
-from kstore._native.network.connection import Request
 from kstore.cluster.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE
 from kstore.errors import UnsupportedVersionError
 from kstore.protocol.messages.list_config_resources import ListConfigResourcesRequest, ListConfigResourcesResponse
 from kstore.server.access.actions import DESCRIBE_CLUSTER_CONFIGS
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.handlers.describe_configs import BROKER_LOGGER_RESOURCE, CLIENT_METRICS_RESOURCE
 from kstore.server.responses.respond import respond

@@ -5,15 +5,15 @@ KIP-518 by state (4), KIP-848 by type (5)
 Kafka: KafkaApis.handleListGroupsRequest, GroupCoordinator.handleListGroups, ListGroupsRequest.json
 """
 
-from kstore._native.network.connection import Request
+from kstore.common.steps import Steps
 from kstore.coordinator.group.results import ListedGroup
 from kstore.errors import NONE, KafkaError
 from kstore.protocol.messages.list_groups import ListGroupsRequest, ListGroupsResponse
 from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import DESCRIBE_CLUSTER, DESCRIBE_GROUP
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_in_slices
-from kstore.steps import Steps
 
 
 def handle(context: Context, request: Request) -> object:

@@ -6,7 +6,7 @@ KIP-1075 a time limit for tiers (10), KIP-1023 what is to be tiered next (11)
 Kafka: KafkaApis.handleListOffsetRequest, ReplicaManager.fetchOffset, ListOffsetsRequest.json
 
 The latest offset is the log end for a follower, and the end of the committed records for a consumer.
-`_native/requests/list_offsets.pyx` decodes each request, and finds the starts and ends that consumers ask for.
+`list_offsets_core.pyx` decodes each request, and finds the starts and ends that consumers ask for.
 """
 
 import asyncio
@@ -15,9 +15,6 @@ from functools import partial
 from typing import NamedTuple
 
 from kstore._native.codec.wire import Program
-from kstore._native.network.connection import Request
-from kstore._native.requests.grants import Grants
-from kstore._native.requests.list_offsets import LEADER_EPOCH_FROM, ListOffsetsCore
 from kstore.errors import (
     InvalidRequestError,
     KafkaError,
@@ -41,7 +38,10 @@ from kstore.protocol.schema import Message, as_structs
 from kstore.replica.partition import CONSUMER, DEBUGGING_CONSUMER, Partition
 from kstore.replica.peer_questions import SPACE_CLIENT
 from kstore.server.access.actions import DESCRIBE_TOPIC
+from kstore.server.access.grants import Grants
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
+from kstore.server.handlers.list_offsets_core import LEADER_EPOCH_FROM, ListOffsetsCore
 from kstore.server.network.inter_broker_listener import follower_or_consumer, may_be_from_broker
 from kstore.server.replication.followed import is_followed
 from kstore.server.replication.peer_space import answer_space_question

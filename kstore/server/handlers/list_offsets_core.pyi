@@ -3,10 +3,10 @@ from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 
 from kstore._native.codec.wire import Program
-from kstore._native.network.connection import Request
-from kstore._native.requests.grants import Grants
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
 from kstore.replica.partition import Partition
+from kstore.server.access.grants import Grants
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 
 _Row = TypeVar("_Row")
@@ -24,7 +24,7 @@ class ListOffsetsCore:
         self, request: Request, asked: ListOffsetsRequest, topic: ListOffsetsRequest.ListOffsetsTopic
     ) -> tuple[list[Any], list[int]]: ...
 
-    # The steps that `ListOffsetsHandler` in `server/handlers/list_offsets.py` adds:
+    # The steps that `ListOffsetsHandler` in `list_offsets.py` adds:
 
     @abstractmethod
     def compile(self, version: int) -> tuple[Program, Program]:

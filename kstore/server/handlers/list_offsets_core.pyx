@@ -1,14 +1,14 @@
 """ListOffsets requests for the start or the end of logs. Monitors send them for all partitions, often one at a time.
 
-`server/handlers/list_offsets.py` has the other questions, and all refusals.
+`list_offsets.py` has the other questions, and all refusals.
 """
 
 from libc.stdint cimport int32_t, int64_t
 
 from kstore._native.codec.wire cimport new_row
-from kstore._native.network.connection cimport Handler, Request
-from kstore._native.replica.partition cimport PartitionCore, partition_in
-from kstore._native.requests.grants cimport Grants
+from kstore.replica.partition_core cimport PartitionCore, partition_in
+from kstore.server.access.grants cimport Grants
+from kstore.server.connections.connection cimport Handler, Request
 
 from kstore import model
 from kstore._native.codec.produce_fetch import encode_response_header

@@ -5,7 +5,6 @@ KIP-455
 Kafka: KafkaController.processListPartitionReassignments, ListPartitionReassignmentsRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.errors import KafkaError
 from kstore.errors.kafka_words import client_message
 from kstore.model import TopicPartition
@@ -14,6 +13,7 @@ from kstore.protocol.messages.list_partition_reassignments import (
     ListPartitionReassignmentsResponse,
 )
 from kstore.server.access.actions import DESCRIBE_CLUSTER
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, respond_later
 

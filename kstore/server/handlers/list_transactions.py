@@ -8,17 +8,17 @@ Kafka: TransactionStateManager.listTransactionStates, ListTransactionsRequest.js
 from collections.abc import Callable
 from typing import NamedTuple
 
-from kstore._native.network.connection import Request
+from kstore.common.steps import Steps
+from kstore.coordinator.patterns import compile_pattern
 from kstore.coordinator.transaction.metadata import TransactionMetadata
 from kstore.errors import KafkaError
-from kstore.patterns import compile_pattern
 from kstore.protocol.messages.list_transactions import ListTransactionsRequest, ListTransactionsResponse
 from kstore.protocol.messages.transaction_records import STATES
 from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import DESCRIBE_TRANSACTIONAL_ID
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_in_slices
-from kstore.steps import Steps
 
 # A step ends after so much text of ids, because the time of a match grows with its length.
 CHARACTERS_A_STEP = 256

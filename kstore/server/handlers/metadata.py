@@ -15,8 +15,8 @@ import contextlib
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from kstore._native.network.connection import Connection, Request
 from kstore.cluster.topic_names import validate_topic_name
+from kstore.common.steps import Steps
 from kstore.errors import (
     NONE,
     InvalidReplicationFactorError,
@@ -33,10 +33,10 @@ from kstore.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import DESCRIBE_TOPIC, TOPIC_ACTIONS
 from kstore.server.access.authorizer import OPERATIONS_NOT_ASKED
+from kstore.server.connections.connection import Connection, Request
 from kstore.server.context import Context
 from kstore.server.responses.live_brokers import brokers, kept_descriptions, partition_state
 from kstore.server.responses.respond import respond, respond_in_slices
-from kstore.steps import Steps
 
 IDS_FROM = 12
 # One step describes topics with about so many partitions.

@@ -11,15 +11,15 @@ from collections.abc import Container, Sequence
 from itertools import repeat
 from typing import TYPE_CHECKING, NamedTuple
 
-from kstore._native.groups.offsets import OffsetToCommit, commit_results, offsets_to_commit
-from kstore._native.groups.rows import CommitResult
-from kstore._native.network.connection import Request
+from kstore.coordinator.group.offsets_core import OffsetToCommit, commit_results, offsets_to_commit
 from kstore.coordinator.group.requests import CommitRequest
 from kstore.coordinator.group.results import ErrorCodes
+from kstore.coordinator.group.rows import CommitResult
 from kstore.errors import KafkaError, UnknownTopicIdError, UnknownTopicOrPartitionError
 from kstore.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import READ_GROUP, READ_TOPIC
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.pending_response import PendingResponse
 from kstore.server.responses.respond import respond

@@ -5,11 +5,11 @@ KIP-496: deletes offsets of a group on request, except for topics that it is sub
 Kafka: KafkaApis.handleOffsetDeleteRequest, GroupCoordinator.handleDeleteOffsets, OffsetDeleteRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.coordinator.group.results import ErrorCodes
 from kstore.errors import KafkaError
 from kstore.protocol.messages.offset_delete import OffsetDeleteRequest, OffsetDeleteResponse
 from kstore.server.access.actions import DELETE_GROUP, READ_TOPIC
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.handlers.offset_commit import skipped_code
 from kstore.server.responses.pending_response import PendingResponse

@@ -11,16 +11,16 @@ A partition that nothing was committed for has offset -1 and no error.
 from collections.abc import Sequence
 from operator import attrgetter, itemgetter
 
-from kstore._native.groups.offsets import with_topic_ids
-from kstore._native.groups.rows import FetchedOffset, FetchedTopic, FetchedTopicById
-from kstore._native.network.connection import Request
+from kstore.common.steps import Steps
+from kstore.coordinator.group.offsets_core import with_topic_ids
+from kstore.coordinator.group.rows import FetchedOffset, FetchedTopic, FetchedTopicById
 from kstore.errors import KafkaError, UnknownTopicIdError
 from kstore.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import DESCRIBE_GROUP, DESCRIBE_TOPIC
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, respond_in_slices
-from kstore.steps import Steps
 
 ERROR_OF_GROUP_FROM = 2
 MANY_GROUPS_FROM = 8

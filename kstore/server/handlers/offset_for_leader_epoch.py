@@ -5,13 +5,13 @@ KIP-101, KIP-279, KIP-320 (current leader epoch, 2)
 Kafka: ReplicaManager.lastOffsetForLeaderEpoch, OffsetForLeaderEpochRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.errors import KafkaError
 from kstore.protocol.messages.offset_for_leader_epoch import (
     OffsetForLeaderEpochRequest,
     OffsetForLeaderEpochResponse,
 )
 from kstore.server.access.actions import CLUSTER_ACTION, DESCRIBE_TOPIC
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.network.inter_broker_listener import follower_or_consumer, may_be_from_broker
 from kstore.server.responses.respond import respond

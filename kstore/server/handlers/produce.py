@@ -9,16 +9,14 @@ long request, another broker verifies the transaction, a thread checks batches t
 truncated log is synced, a flush makes the records durable (`flush.messages`), and with acks=all the high watermark has
 to pass them.
 
-`_native/requests/produce.pyx` has the path of every request, and calls this module for the rare steps.
+`produce_core.pyx` has the path of every request, and calls this module for the rare steps.
 """
 
 import logging
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore._native.codec.produce_fetch import ProduceResult
-from kstore._native.network.connection import PENDING
-from kstore._native.requests.grants import Grants
-from kstore._native.requests.produce import ProduceCore, ProduceHandler, check_compression, is_transactional
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import (
     CorruptRecordError,
     DecompressionError,
@@ -42,17 +40,19 @@ from kstore.errors import (
 from kstore.errors.frames import drop_frames
 from kstore.log.partition.append import CheckedBatch, SlowBatchError, single_batch
 from kstore.model import INTERNAL_TOPICS
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.partition import Partition
 from kstore.replica.refused_batches import producer_batch, unknown_topic
 from kstore.server.access.actions import WRITE_TOPIC, WRITE_TRANSACTIONAL_ID
+from kstore.server.access.grants import Grants
+from kstore.server.connections.connection import PENDING
 from kstore.server.context import Context
+from kstore.server.handlers import produce_transactions
+from kstore.server.handlers.produce_core import ProduceCore, ProduceHandler, check_compression, is_transactional
 from kstore.server.responses.failure import fail_request
 from kstore.server.responses.leader_hints import PRODUCE_FROM as HINTS_FROM
 from kstore.server.responses.leader_hints import NodeEndpoint, hint_leaders
 from kstore.server.responses.respond import run_for
 from kstore.server.time_slices import next_slice
-from kstore.server.transactions import produce_checks
 
 if TYPE_CHECKING:
     from typing_extensions import Buffer
@@ -202,11 +202,11 @@ class ProduceOperation(ProduceCore):
 
     # --- transactions ---
 
-    verify_transaction = produce_checks.verify_transaction
+    verify_transaction = produce_transactions.verify_transaction
 
     def wait_for_addition(self) -> bool:
         """Adds the partitions to the transaction. True if the request waits for that."""
-        addition = produce_checks.add_partitions(self)
+        addition = produce_transactions.add_partitions(self)
         if addition is None or addition.is_done:
             self.addition = addition
             return False
@@ -249,7 +249,7 @@ class ProduceOperation(ProduceCore):
             if self.addition is not None:
                 self.addition.expire()
             verifications = [each.reason for each in slow if not isinstance(each.reason, KstoreError)]
-            await produce_checks.ask_coordinator(self, verifications)
+            await produce_transactions.ask_coordinator(self, verifications)
             for append in slow:
                 await self._append_slow_batch(append)
         finally:
@@ -271,7 +271,7 @@ class ProduceOperation(ProduceCore):
                         await context.flusher.until_writable(partition)
                     # The transaction may have ended during the wait.
                     verification = self.verify_transaction(partition, position, size)
-                    await produce_checks.ask_coordinator(self, [] if verification is None else [verification])
+                    await produce_transactions.ask_coordinator(self, [] if verification is None else [verification])
                 else:
                     verification = reason
                 if verification is not None:

@@ -4,16 +4,16 @@ from kstore._native.batches.batch cimport RecordBatch
 from kstore._native.codec.produce_fetch cimport ProducedBatch, ProducePayload
 from kstore._native.log.appends cimport MAX_APPENDS
 from kstore._native.log.log cimport Append
-from kstore._native.network.connection cimport Handler, Request
-from kstore._native.replica.partition cimport PartitionCore
-from kstore._native.requests.early_checks cimport EarlyChecks
-from kstore._native.requests.effects cimport EffectsCore
-from kstore._native.requests.flusher cimport FlusherCore
-from kstore._native.requests.grants cimport Grants
-from kstore._native.requests.purgatory cimport OffsetWatch
-from kstore._native.requests.quotas cimport ByteQuotas
-from kstore._native.requests.traffic cimport TopicTraffic
-from kstore._native.requests.watchers cimport Waiter
+from kstore.replica.partition_core cimport PartitionCore
+from kstore.server.access.grants cimport Grants
+from kstore.server.connections.connection cimport Handler, Request
+from kstore.server.handlers.produce_early_checks cimport EarlyChecks
+from kstore.server.quotas.client_quotas_core cimport ByteQuotas
+from kstore.server.traffic cimport TopicTraffic
+from kstore.server.waiting.effects_core cimport EffectsCore
+from kstore.server.waiting.flusher_core cimport FlusherCore
+from kstore.server.waiting.purgatory_core cimport OffsetWatch
+from kstore.server.waiting.watchers cimport Waiter
 
 # The appends that are planned and not finished, and the slots of their batches.
 cdef struct Planned:

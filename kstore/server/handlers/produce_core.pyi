@@ -3,15 +3,15 @@ from collections.abc import Iterable
 from typing import Any
 
 from kstore._native.codec.produce_fetch import ProducePayload
-from kstore._native.network.connection import Request
-from kstore._native.requests.early_checks import EarlyChecks
-from kstore._native.requests.grants import Grants
 from kstore.errors import KafkaError, KstoreError
 from kstore.log.partition.append import CheckedBatch
 from kstore.log.storage.log_dir import LogDir
 from kstore.replica.partition import Partition
+from kstore.server.access.grants import Grants
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.handlers.produce import SlowAppend
+from kstore.server.handlers.produce_early_checks import EarlyChecks
 from kstore.server.responses.leader_hints import NodeEndpoint
 from kstore.server.transactions.addition import Addition
 from kstore.server.transactions.verification import Verification
@@ -53,7 +53,7 @@ class ProduceCore:
     def append(self, slot: int, now_ms: int, checked: CheckedBatch | None = None) -> None: ...
     def respond_or_wait(self) -> object: ...
 
-    # The steps that `ProduceOperation` in `server/handlers/produce.py` adds:
+    # The steps that `ProduceOperation` in `produce.py` adds:
 
     @abstractmethod
     def deny_unknown_id(self, topic_id: bytes) -> str:

@@ -3,7 +3,7 @@
 A request has three passes over its array of batches: it plans all appends, writes them, and finishes them. It then
 responds, with acks=all when the high watermarks have passed them. A batch is named by its *slot* in that array.
 
-`server/handlers/produce.py` has the rare steps: refusals, the start of a transaction, and waits before an append.
+`produce.py` has the rare steps: refusals, the start of a transaction, and waits before an append.
 """
 
 from cpython.bytearray cimport PyByteArray_AS_STRING
@@ -28,21 +28,20 @@ from kstore._native.libkstore cimport (
 from kstore._native.log.appends cimport MAX_APPENDS, write_and_finish
 from kstore._native.log.log cimport Append, LogCore
 from kstore._native.log.producers cimport ProducerStateCore
-from kstore._native.network.connection cimport Connection, Handler, Request
-from kstore._native.replica.leader cimport LeaderCore
-from kstore._native.replica.partition cimport PartitionCore, partition_in, start_for_clients
-from kstore._native.replica.prefetch cimport PREFETCHED, prefetch_appends, prefetch_partitions
-from kstore._native.requests.early_checks cimport EarlyChecks, is_worth_a_thread
-from kstore._native.requests.flusher cimport PRODUCER_WINDOW
-from kstore._native.requests.grants cimport Grants
-from kstore._native.requests.purgatory cimport OffsetWatch
-from kstore._native.requests.traffic cimport traffic_of
-from kstore._native.requests.watchers cimport Waiter
 from kstore._native.system_clock cimport monotonic_ms_of, now_ms_of
+from kstore.replica.leader_core cimport LeaderCore
+from kstore.replica.partition_core cimport PartitionCore, partition_in, start_for_clients
+from kstore.replica.prefetch cimport PREFETCHED, prefetch_appends, prefetch_partitions
+from kstore.server.access.grants cimport Grants
+from kstore.server.connections.connection cimport Connection, Handler, Request
+from kstore.server.handlers.produce_early_checks cimport EarlyChecks, is_worth_a_thread
+from kstore.server.traffic cimport traffic_of
+from kstore.server.waiting.flusher_core cimport PRODUCER_WINDOW
+from kstore.server.waiting.purgatory_core cimport OffsetWatch
+from kstore.server.waiting.watchers cimport Waiter
 
 from kstore._native.compression_types import ZSTD
 from kstore._native.log import append_rules
-from kstore._native.network.connection import PENDING
 from kstore.errors import (
     DiskWaitError,
     InvalidTopicError,
@@ -53,6 +52,7 @@ from kstore.errors import (
     UnknownTopicIdError,
     UnsupportedCompressionTypeError,
 )
+from kstore.server.connections.connection import PENDING
 
 cpdef enum:
     ZSTD_FROM = 7

@@ -11,8 +11,8 @@ from libc.stdint cimport int64_t, uint8_t
 from kstore._native.codec.produce_fetch cimport ProducedBatch, ProducePayload
 from kstore._native.libkstore cimport KS_BATCH_ATTRIBUTES, KS_BATCH_HEADER_SIZE, KS_CODEC_MASK, ks_load16
 from kstore._native.log.append_rules cimport AppendRulesCore, CheckedBatch, single_batch
-from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.system_clock cimport now_ns
+from kstore.replica.partition_core cimport PartitionCore
 
 from kstore._native import compression_types
 from kstore._native.log.append_rules import CLIENT

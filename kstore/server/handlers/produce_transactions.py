@@ -3,12 +3,12 @@
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from kstore._native.requests.produce import ADDITION_FROM, ProduceCore, is_transactional
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import OutOfOrderSequenceError, TransactionalIdAuthorizationError
 from kstore.model import INTERNAL_TOPICS
 from kstore.replica.partition import Partition
 from kstore.replica.refused_batches import producer_fields
+from kstore.server.handlers.produce_core import ADDITION_FROM, ProduceCore, is_transactional
 from kstore.server.transactions.transaction_coordinator import has_begun
 
 if TYPE_CHECKING:

@@ -5,8 +5,8 @@ KIP-48
 Kafka: KafkaApis.handleRenewTokenRequest, RenewDelegationTokenRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.protocol.messages.renew_delegation_token import RenewDelegationTokenRequest, RenewDelegationTokenResponse
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.handlers.create_delegation_token import token_error_code
 from kstore.server.responses.respond import respond

@@ -7,9 +7,9 @@ Kafka: KafkaApis.handleSaslAuthenticateRequest, SaslAuthenticateRequest.json
 A login is handled by authentication/login_gate.py. A request gets here only after it, or on a listener without SASL.
 """
 
-from kstore._native.network.connection import Request
 from kstore.errors import IllegalSaslStateError
 from kstore.protocol.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 

@@ -7,9 +7,9 @@ Kafka: KafkaApis.handleSaslHandshakeRequest, SaslHandshakeRequest.json
 A login is handled by authentication/login_gate.py. A request gets here only after it, or on a listener without SASL.
 """
 
-from kstore._native.network.connection import Request
 from kstore.errors import IllegalSaslStateError
 from kstore.protocol.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 

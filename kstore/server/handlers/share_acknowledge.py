@@ -10,7 +10,6 @@ steps.
 
 from collections.abc import Callable
 
-from kstore._native.network.connection import PENDING, Request
 from kstore.coordinator.group.topics import PartitionId
 from kstore.errors import (
     InvalidRequestError,
@@ -26,6 +25,7 @@ from kstore.server.access.actions import (
     READ_GROUP,
     READ_TOPIC,
 )
+from kstore.server.connections.connection import PENDING, Request
 from kstore.server.context import Context
 from kstore.server.responses.failure import fail_request
 from kstore.server.responses.leader_hints import NOBODY, LeaderHints, is_hinted

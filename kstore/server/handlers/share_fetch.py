@@ -11,8 +11,6 @@ delivery. So a client beyond its quota gets its records, and pauses afterwards.
 
 from functools import partial
 
-from kstore._native.network.connection import PENDING, Request
-from kstore._native.queues.share_window import Demand
 from kstore.coordinator.group.topics import PartitionId
 from kstore.errors import (
     InvalidRequestError,
@@ -24,11 +22,13 @@ from kstore.log.segment.page_cache_warmup import Warmup
 from kstore.model import TopicPartition
 from kstore.protocol.messages.share_fetch import ShareFetchRequest
 from kstore.protocol.messages.share_fetch import ShareFetchResponse as Response
+from kstore.server.connections.connection import PENDING, Request
 from kstore.server.context import Context
 from kstore.server.handlers.share_acknowledge import ShareRequest, identify
 from kstore.server.responses.respond import error_fields, respond, run_for
 from kstore.server.shares.sessions import OPENING_EPOCH, ShareSession
 from kstore.server.shares.share_partition import SharePartition
+from kstore.server.shares.share_window import Demand
 from kstore.server.waiting.cold_reads import warm_all
 
 BATCH_OPTIMIZED, RECORD_LIMIT = 0, 1

@@ -7,7 +7,7 @@ Kafka: KafkaApis.handleShareGroupDescribe, ShareGroupDescribeRequest.json
 
 from collections.abc import Mapping
 
-from kstore._native.network.connection import Request
+from kstore.common.steps import Steps
 from kstore.coordinator.group.consumer import describing
 from kstore.coordinator.group.topics import by_topic
 from kstore.errors import (
@@ -20,10 +20,10 @@ from kstore.server.access.actions import (
     DESCRIBE_GROUP,
     GROUP_ACTIONS,
 )
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.assigned_topics import visible_topics
 from kstore.server.responses.respond import error_fields, respond_in_slices
-from kstore.steps import Steps
 
 
 def handle(context: Context, request: Request) -> object:

@@ -7,7 +7,6 @@ Kafka: KafkaApis.handleShareGroupHeartbeat, ShareGroupHeartbeatRequest.json
 
 from collections.abc import Awaitable
 
-from kstore._native.network.connection import Request
 from kstore.coordinator.group.requests import HeartbeatRequest, check_counts
 from kstore.coordinator.group.results import HeartbeatResult
 from kstore.coordinator.group.topics import by_topic
@@ -20,6 +19,7 @@ from kstore.server.access.actions import (
     DESCRIBE_TOPIC,
     READ_GROUP,
 )
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.live_brokers import client_host
 from kstore.server.responses.pending_response import PendingResponse

@@ -10,7 +10,6 @@ The five have the same shape: some fields of a state for each partition, in the 
 
 from itertools import islice
 
-from kstore._native.network.connection import Request
 from kstore.coordinator.share_state.records import state_of, struct_of
 from kstore.coordinator.share_state.state import ShareKey
 from kstore.errors import KafkaError
@@ -18,6 +17,7 @@ from kstore.errors.frames import drop_frames
 from kstore.protocol.messages import schema
 from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import CLUSTER_ACTION
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.coordinators.coordinator import Reply
 from kstore.server.network.inter_broker_listener import require_broker

@@ -10,14 +10,14 @@ group.coordinator.rebalance.protocols does, so that an application stops with a 
 
 import logging
 
-from kstore._native.network.connection import Request
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import (
     UnsupportedVersionError,
 )
 from kstore.protocol.api_keys import Api, api_name
 from kstore.protocol.messages import schema
 from kstore.protocol.schema import MessageStruct
-from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import error_fields, respond
 

@@ -5,12 +5,12 @@ KIP-345 static members (3), KIP-559 the protocol is named and must be the group'
 Kafka: KafkaApis.handleSyncGroupRequest, GroupCoordinatorAdapter.syncGroup, SyncGroupRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.coordinator.group.requests import SyncRequest
 from kstore.coordinator.group.results import SyncResult
 from kstore.errors import InconsistentGroupProtocolError, KafkaError
 from kstore.protocol.messages.sync_group import SyncGroupRequest, SyncGroupResponse
 from kstore.server.access.actions import READ_GROUP
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.pending_response import PendingResponse
 from kstore.server.responses.respond import respond

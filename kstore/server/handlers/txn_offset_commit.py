@@ -8,7 +8,6 @@ Kafka: KafkaApis.handleTxnOffsetCommitRequest, TxnOffsetCommitRequest.json
 
 from typing import TYPE_CHECKING
 
-from kstore._native.network.connection import Request
 from kstore.coordinator.group.decision_context import commit_append_error
 from kstore.coordinator.group.requests import CommitRequest
 from kstore.coordinator.group.results import ErrorCodes
@@ -25,6 +24,7 @@ from kstore.protocol.schema import as_structs
 from kstore.replica.partition import Partition
 from kstore.server.access.actions import READ_GROUP, READ_TOPIC, WRITE_TRANSACTIONAL_ID
 from kstore.server.access.authorizer import Authorizer
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.handlers.offset_commit import CheckedOffsets
 from kstore.server.responses.pending_response import PendingResponse

@@ -11,14 +11,14 @@ from functools import partial
 from itertools import chain
 from typing import NamedTuple
 
-from kstore._native.network.connection import PENDING, Request
-from kstore._native.partition_set import PartitionSet
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.writes import Marker, ProducerEpoch
 from kstore.errors import NONE
 from kstore.model import TopicPartition
 from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import ALTER_CLUSTER, CLUSTER_ACTION
+from kstore.server.connections.connection import PENDING, Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 from kstore.server.transactions.marker_appends import MarkerAppends, MarkerErrors

@@ -3,9 +3,9 @@
 import logging
 
 from kstore.cluster.image import ClusterImage
+from kstore.common.isolation import isolated
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import CorruptMetadataError, SessionLostError
-from kstore.isolation import isolated
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.partition import Partition
 from kstore.replica.stalls import FIRST_PROBATION_MS, TICK_MS, is_any_needed
 from kstore.server.backends.in_cluster import ClusterBackend

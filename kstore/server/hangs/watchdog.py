@@ -14,10 +14,10 @@ from asyncio.tasks import sleep
 
 from kstore.client.broker_client import BrokerClient
 from kstore.cluster.image import BrokerEndpoint, ClusterImage
+from kstore.common.isolation import isolated
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import NONE, BrokerUnreachableError, InvalidRequestError, SessionLostError
-from kstore.isolation import isolated
 from kstore.protocol.messages.api_versions import ApiVersionsRequest
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.peer_questions import WATCHDOG_CLIENT
 from kstore.replica.stalls import HANDOVER_MS, TICK_MS, DiskState, should_leave
 from kstore.server.backends.in_cluster import ClusterBackend

@@ -9,6 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from kstore._native.system import calls
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.log.checks.direct_file import PIECE, Pace, is_any_readable
 from kstore.log.checks.scan import SegmentInfo, scan
 from kstore.log.partition.damage import may_have_other_copy
@@ -17,7 +18,6 @@ from kstore.log.segment.health import ScanResult
 from kstore.log.segment.segment import Segment
 from kstore.log.storage.directory import OFFSET_INDEX_SUFFIX, file_name
 from kstore.log.storage.log_dir import LogDir
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.context import Context
 from kstore.server.healing.reports import report_damage, report_repair
 from kstore.server.healing.workers import OutdatedError, Workers, info_of

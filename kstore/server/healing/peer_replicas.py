@@ -2,8 +2,8 @@
 
 from kstore._native.batches.batch import RecordBatch
 from kstore.cluster.image import PartitionImage
-from kstore.error_names import error_name
 from kstore.errors import BrokerUnreachableError, CorruptRecordError, InvalidRequestError
+from kstore.errors.names import error_name
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.protocol.messages.fetch import FetchResponse
 from kstore.replica.peer_questions import (

@@ -6,7 +6,7 @@ from asyncio.tasks import sleep
 from contextlib import suppress
 from zlib import crc32
 
-from kstore.isolation import isolated
+from kstore.common.isolation import isolated
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.log_dir import LogDir
 from kstore.model import TopicPartition

@@ -13,7 +13,6 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import ExitStack
 from typing import NamedTuple, Protocol
 
-from kstore._native.network.connection import Request
 from kstore.cluster.access.rules import AccessRules
 from kstore.cluster.image import DEAD_LETTERS_LEVEL, BrokerImage, ClusterImage, PartitionImage
 from kstore.errors import KafkaError
@@ -22,6 +21,7 @@ from kstore.log.dirs.space_check import SpaceCheck
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.server.access.registries import AclRegistry, UserRegistry
 from kstore.server.apis import Apis
+from kstore.server.connections.connection import Request
 from kstore.server.metadata.contact import LostContact
 from kstore.server.metadata.dialect import Dialect
 from kstore.server.quotas.client_quotas import ClientQuotas

@@ -6,8 +6,6 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 
-from kstore._native.network.connection import Connection
-from kstore._native.replica.leader import effective_min_isr
 from kstore.cluster import tiered
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.layered import changed_keys
@@ -17,19 +15,21 @@ from kstore.cluster.topic_changes import (
     TopicCreation,
     TopicSize,
 )
-from kstore.config_def import ConfigValue
+from kstore.common.config_def import ConfigValue
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import InvalidConfigError, KafkaError
 from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.config import LogConfig
 from kstore.log.topic_keys import KEEP_EVERYTHING, MIN_ISR_BY_REPLICAS, TOPIC_KEYS
 from kstore.model import TopicPartition
 from kstore.protocol.schema import Message
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.effects import SettingsChanged
+from kstore.replica.leader_core import effective_min_isr
 from kstore.replica.manager import ReplicaManager
 from kstore.server.config.describe_config import ConfigEntry, describe_topic
 from kstore.server.config.safe_defaults import with_topic_defaults
 from kstore.server.config.server_config import ServerConfig
+from kstore.server.connections.connection import Connection
 from kstore.server.metadata import tiered_refusals
 from kstore.server.metadata.kept_descriptions import KeptDescriptions
 from kstore.server.waiting.effects import Effects

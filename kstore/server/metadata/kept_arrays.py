@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, TypeVar
 from weakref import WeakKeyDictionary
 
 from kstore._native.codec.wire import EncodedArray
-from kstore._native.network.connection import Request
+from kstore.server.connections.connection import Request
 
 Element = TypeVar("Element")
 # It returns the result of `Message.encoded`.

@@ -14,10 +14,9 @@ from collections.abc import Callable, Iterator
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 
 from kstore import __version__
-from kstore._native.durations import Durations
-from kstore._native.requests.traffic import TopicTraffic
 from kstore.protocol.api_keys import api_name
 from kstore.server.context import Context
+from kstore.server.durations import Durations
 from kstore.server.filling_disks import filling_disks
 from kstore.server.metrics.damage_metrics import damage_metrics
 from kstore.server.metrics.group_metrics import group_metrics
@@ -30,6 +29,7 @@ from kstore.server.metrics.stall_metrics import stall_metrics
 from kstore.server.metrics.transaction_metrics import partition_transactions, transaction_metrics
 from kstore.server.network.listener import Listeners
 from kstore.server.responses.problems import late_from_ms
+from kstore.server.traffic import TopicTraffic
 
 TRAFFIC: tuple[tuple[str, str, Callable[[TopicTraffic], int]], ...] = (
     ("messagesin", "Records that producers wrote", lambda traffic: traffic.messages_in),

@@ -26,11 +26,11 @@ from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.exposition import choose_encoder, gzip_accepted, make_wsgi_app
 
+from kstore.common.steps import Steps, finish
 from kstore.log.dirs.parallel import run_all
 from kstore.server.metrics.page import Encoder, size_of_series, write_page
 from kstore.server.network.binding import listening_sockets
 from kstore.server.time_slices import in_slices
-from kstore.steps import Steps, finish
 
 log = logging.getLogger(__name__)
 

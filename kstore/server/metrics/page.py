@@ -11,7 +11,7 @@ from typing import Literal, NamedTuple
 from prometheus_client.core import Metric
 from prometheus_client.registry import Collector
 
-from kstore.steps import Steps
+from kstore.common.steps import Steps
 
 # Families as they become complete. A long walk yields None, so that the event loop can pause.
 Metrics = Iterator[Metric | None]

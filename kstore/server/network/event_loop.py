@@ -17,10 +17,10 @@ from contextvars import Context
 from functools import partial
 from typing import Any, TypeVar, TypeVarTuple
 
-from kstore._native.network.callbacks import Callbacks
-from kstore._native.network.poller import Poller
 from kstore._native.system_clock import monotonic_s
-from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.common.rate_limited_logger import RateLimitedLogger
+from kstore.server.connections.callbacks import Callbacks
+from kstore.server.connections.poller import Poller
 from kstore.server.lazy_threads import LazyThreads
 
 Arguments = TypeVarTuple("Arguments")

@@ -4,12 +4,12 @@ Requests between brokers are refused for all other clients. ListOffsets and Offs
 too. It only counts if it is a follower, otherwise the request is treated as a consumer's.
 """
 
-from kstore._native.network.connection import Request
 from kstore.errors import ClusterAuthorizationError
 from kstore.protocol.api_keys import api_name
 from kstore.replica.partition import CONSUMER, Partition
 from kstore.server.access.actions import CLUSTER_ACTION
 from kstore.server.config.control_plane import is_listener_for_brokers
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 
 

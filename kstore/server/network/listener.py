@@ -19,20 +19,20 @@ from concurrent.futures import Executor
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from kstore._native.durations import Durations
-from kstore._native.network.connection import Connection, Request
-from kstore._native.network.memory_budget import MemoryBudget
-from kstore._native.network.poller import Poller
-from kstore._native.network.turn_scheduler import TurnScheduler
 from kstore._native.system import calls
 from kstore.cluster.image import BrokerImage
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import InvalidRequestError
 from kstore.protocol.api_keys import HIGHEST_API_KEY
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.config.control_plane import is_reserved_for_brokers
 from kstore.server.config.endpoints import Endpoint, canonical_address
 from kstore.server.config.server_config import ServerConfig
+from kstore.server.connections.connection import Connection, Request
+from kstore.server.connections.memory_budget import MemoryBudget
+from kstore.server.connections.poller import Poller
+from kstore.server.connections.turn_scheduler import TurnScheduler
 from kstore.server.descriptors import is_kept
+from kstore.server.durations import Durations
 from kstore.server.lazy_threads import LazyThreads
 from kstore.server.network.binding import LOCALHOST, listening_sockets
 from kstore.server.network.connection_limits import ConnectionLimits, host_names, limits_of_hosts
@@ -42,10 +42,10 @@ from kstore.server.network.unsent_responses import UnsentResponses
 from kstore.server.time_slices import has_waiting_slices
 
 if TYPE_CHECKING:
-    from kstore._native.network.tls_stream import TlsStream
     from kstore.security.sasl import FindCredential
     from kstore.server.authentication.authenticator import Authenticator
     from kstore.server.authentication.secured_listeners import SecuredListeners
+    from kstore.server.connections.tls_stream import TlsStream
 
 log = logging.getLogger(__name__)
 

@@ -4,9 +4,9 @@ Like Kafka 4, kstore does not support the API versions of such clients (KIP-896)
 cannot see why the connection is closed, and keep reconnecting.
 """
 
-from kstore._native.network.connection import Request
 from kstore.errors import InvalidRequestError
 from kstore.protocol.api_keys import Api, api_name
+from kstore.server.connections.connection import Request
 
 ADVICE = (
     "the client is set to the protocol of Kafka 0.10 or earlier, which kstore and Kafka 4 do not speak; set it to 0.11"

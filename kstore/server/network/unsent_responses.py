@@ -16,9 +16,9 @@ import termios
 from itertools import islice
 from typing import NamedTuple
 
-from kstore._native.network.connection import Connection, UnsentLimit
 from kstore.protocol.api_keys import Api
 from kstore.server.apis import CLUSTER_APIS
+from kstore.server.connections.connection import Connection, UnsentLimit
 
 MIN_LIMIT_BYTES = 64 * 1024 * 1024
 STALL_S = 2.0

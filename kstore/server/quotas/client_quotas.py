@@ -2,10 +2,10 @@
 
 import logging
 
-from kstore._native.requests.quotas import ByteQuotas
 from kstore.clock import Clock
 from kstore.cluster.quotas.entity import ABSENT, Entity
 from kstore.cluster.quotas.keys import BYTE_RATES, CONSUMER_BYTE_RATE, PRODUCER_BYTE_RATE, QuotaValues
+from kstore.server.quotas.client_quotas_core import ByteQuotas
 
 log = logging.getLogger(__name__)
 

@@ -1,6 +1,6 @@
 from libc.stdint cimport int32_t, int64_t
 
-from kstore._native.network.connection cimport Request
+from kstore.server.connections.connection cimport Request
 
 
 cdef struct Sample:

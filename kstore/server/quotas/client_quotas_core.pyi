@@ -1,5 +1,5 @@
-from kstore._native.network.connection import Request
 from kstore.clock import Clock
+from kstore.server.connections.connection import Request
 
 MAX_COUNTERS: int
 MAX_CLIENT_ID_LENGTH: int

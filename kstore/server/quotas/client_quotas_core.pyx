@@ -15,7 +15,7 @@ from libc.math cimport llround
 from libc.stdint cimport INT32_MAX, int32_t, int64_t
 from libc.string cimport memmove
 
-from kstore._native.network.connection cimport Request
+from kstore.server.connections.connection cimport Request
 
 from collections import OrderedDict
 

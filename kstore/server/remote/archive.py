@@ -9,16 +9,15 @@ import logging
 from collections.abc import Callable, Hashable, Mapping
 from enum import Enum, auto
 
-from kstore._native.replica.partition import ArchiveCore
 from kstore.client.stores.archive_files import ArchiveFiles, with_new_write_id
 from kstore.client.stores.manifest_cache import StoredManifest
 from kstore.client.stores.store import SwapConflictError
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import KafkaStorageError, NotLeaderOrFollowerError, OffsetOutOfRangeError
 from kstore.log.checks.epochs import epoch_at
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.partition.retention import CLOCK_SKEW_MS
 from kstore.model import LONG_MAX, ZERO_UUID
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.remote.admission import Admission, AdmissionFacts
 from kstore.remote.claims import Claim, Standing
 from kstore.remote.expiry import Limits, WantedLimits, total_limits
@@ -28,6 +27,7 @@ from kstore.remote.pieces import Piece
 from kstore.remote.producers import has_batch_of
 from kstore.replica.effects import LogStartAdvanced
 from kstore.replica.partition import Partition
+from kstore.replica.partition_core import ArchiveCore
 from kstore.server.remote.reader import Failure, Reader
 from kstore.server.remote.shared import PartitionCalls, Shared
 
@@ -63,7 +63,7 @@ class Alarm(Enum):
 
 
 class Archive(ArchiveCore):
-    """`ArchiveCore` has the fields that each request looks at (`_native/replica/partition.pxd`)."""
+    """`ArchiveCore` has the fields that each request looks at (`replica/partition_core.pxd`)."""
 
     def __init__(self, shared: Shared, partition: Partition, mode: Mode) -> None:
         self.shared = shared

@@ -10,9 +10,9 @@ from collections.abc import Hashable
 from dataclasses import dataclass
 from typing import NamedTuple, Protocol
 
-from kstore._native.network.connection import Connection
 from kstore.remote.objects import BLOCK_BYTES
 from kstore.remote.pieces import RUN_BYTES
+from kstore.server.connections.connection import Connection
 from kstore.server.remote.cache import Cache, Lease
 
 # The window begins with the size of a response, and doubles whenever the consumer gets records.

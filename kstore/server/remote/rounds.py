@@ -4,8 +4,8 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 
+from kstore.common.isolation import log_failure
 from kstore.errors import KafkaError, KafkaStorageError
-from kstore.isolation import log_failure
 from kstore.remote.envelope import DamagedArchiveError, UnknownVersionError
 from kstore.remote.expiry import total_limits
 from kstore.server.remote import claiming, closing, deleting, releasing, remedies, uploading

@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 from kstore.client.stores.opening import open_store, without_secrets
 from kstore.client.stores.store import ObjectStore, StoreError, SwapConflictError
-from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.server.config.remote_store import RemoteStoreConfig
 from kstore.server.lazy_threads import LazyThreads
 

@@ -10,8 +10,8 @@ from asyncio.tasks import sleep
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from kstore.error_names import error_name
 from kstore.errors import BrokerUnreachableError, InvalidRequestError, NotControllerError, StaleBrokerEpochError
+from kstore.errors.names import error_name
 from kstore.model import ZERO_UUID, TopicPartition
 from kstore.protocol.messages.alter_partition import AlterPartitionRequest, AlterPartitionResponse
 from kstore.replica.effects import IsrProposed

@@ -1,9 +1,9 @@
 """Tells when a broker has caught up after its start, so that a rolling update may stop the next one."""
 
 from kstore.cluster.image import PartitionImage
+from kstore.common.steps import Steps
 from kstore.model import TopicPartition
 from kstore.server.core_context import CoreContext
-from kstore.steps import Steps
 
 # The number of partitions that the reason names.
 NAMED = 5

@@ -1,6 +1,6 @@
 import asyncio
 
-from kstore._native.codec.client_connection import Requester
+from kstore.client.connection_core import Requester
 from kstore.server.core_context import CoreContext
 
 DIRECT_FLUSH_WAIT_MS: int

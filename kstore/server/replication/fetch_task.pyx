@@ -3,21 +3,21 @@
 A fetch offset tells the leader that the records below it are durable (rule durable-fetch). So the series of requests
 pauses until the flush has ended. If that takes long, it continues without the partitions that still wait.
 
-`FetchTask` in `server/replication/replica_fetchers.py` explains the fields, and has the work between the series.
+`FetchTask` in `replica_fetchers.py` explains the fields, and has the work between the series.
 """
 
 from libc.stdint cimport int64_t
 
-from kstore._native.codec.client_connection cimport Requester
 from kstore._native.codec.follower_fetch cimport FollowerFetchResponse
-from kstore._native.replica.fetcher cimport FLUSH, FetcherCore
-from kstore._native.replica.partition cimport PartitionCore
-from kstore._native.requests.context cimport config_of
-from kstore._native.requests.effects cimport EffectsCore
-from kstore._native.requests.flusher cimport FlusherCore
 from kstore._native.system_clock cimport LoopTime, monotonic_ms_of, now_ms_of
+from kstore.client.connection_core cimport Requester
+from kstore.replica.fetcher_core cimport FLUSH, FetcherCore
+from kstore.replica.partition_core cimport PartitionCore
+from kstore.server.context_fields cimport config_of
+from kstore.server.waiting.effects_core cimport EffectsCore
+from kstore.server.waiting.flusher_core cimport FlusherCore
 
-from kstore._native.codec.client_connection import LATER
+from kstore.client.connection_core import LATER
 
 cdef enum:
     # A busy series looks at the broker's state after so many responses, or after this time. An older broker epoch in a

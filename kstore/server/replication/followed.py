@@ -2,8 +2,8 @@
 
 from typing import TYPE_CHECKING
 
-from kstore._native.requests.fetch_session import FULL_CHECK_MS
 from kstore.replica.partition import Partition
+from kstore.server.waiting.fetch_session_core import FULL_CHECK_MS
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext

@@ -11,8 +11,8 @@ from collections.abc import Collection, Iterator, Mapping, Set
 from typing import TYPE_CHECKING
 
 from kstore.cluster.image import PartitionImage
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.model import NO_LEADER, TopicPartition
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.partition import Partition
 from kstore.replica.stalls import should_hand_over
 from kstore.server.metadata.member import Member

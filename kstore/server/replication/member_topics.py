@@ -6,11 +6,10 @@ from abc import ABC
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from kstore._native.network.connection import Connection
 from kstore.cluster.image import BrokerImage, ClusterImage
 from kstore.cluster.replica_assignment import Rotation
 from kstore.cluster.topic_changes import Placement, TopicCreation, TopicSize
-from kstore.error_names import error_name
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import (
     NONE,
     BrokerUnreachableError,
@@ -18,9 +17,10 @@ from kstore.errors import (
     TopicAlreadyExistsError,
     TopicAuthorizationError,
 )
+from kstore.errors.names import error_name
 from kstore.model import ZERO_UUID
 from kstore.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
-from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.server.connections.connection import Connection
 from kstore.server.metadata.catalog import Catalog
 from kstore.server.metadata.member import Member
 

@@ -7,12 +7,12 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, cast
 
-from kstore._native.network.peer_socket import PeerSocket
-from kstore._native.network.poller import Poller
 from kstore.client.broker_client import Link, connect_in_loop
+from kstore.server.connections.peer_socket import PeerSocket
+from kstore.server.connections.poller import Poller
 
 if TYPE_CHECKING:
-    from kstore._native.network.tls_stream import TlsStream
+    from kstore.server.connections.tls_stream import TlsStream
 
 READ_BYTES = 64 * 1024
 
@@ -51,8 +51,8 @@ async def connect_in_poller(
 
 async def shake_hands(sock: socket.socket, host: str, tls: ssl.SSLContext) -> "TlsStream":
     # Imported only with TLS.
-    from kstore._native.network.tls_stream import SCRATCH_BYTES, TlsStream
     from kstore.security.libssl import addresses_of
+    from kstore.server.connections.tls_stream import SCRATCH_BYTES, TlsStream
 
     loop, incoming, outgoing = asyncio.get_running_loop(), ssl.MemoryBIO(), ssl.MemoryBIO()
     session = tls.wrap_bio(incoming, outgoing, server_hostname=host)

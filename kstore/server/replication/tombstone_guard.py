@@ -11,13 +11,13 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, NamedTuple
 
-from kstore.error_names import error_name
+from kstore.common.isolation import isolated
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import BrokerUnreachableError, InvalidRequestError, TopicAuthorizationError
-from kstore.isolation import isolated
+from kstore.errors.names import error_name
 from kstore.log.cleaner.confirmations import Question
 from kstore.model import TopicPartition
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.peer_questions import has_records_below
 
 if TYPE_CHECKING:

@@ -4,9 +4,9 @@ from collections.abc import Iterable
 from itertools import chain
 from operator import itemgetter
 
-from kstore._native.network.connection import Request
 from kstore.coordinator.group.topics import PartitionId
 from kstore.server.access.actions import DESCRIBE_TOPIC
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 
 

@@ -4,10 +4,10 @@
 import logging
 from contextlib import suppress
 
-from kstore._native.network.connection import OUT_OF_MEMORY, Request
 from kstore.errors import InvalidRequestError, UnknownServerError
 from kstore.protocol.api_keys import Api, api_name
 from kstore.protocol.headers import encode_response_header
+from kstore.server.connections.connection import OUT_OF_MEMORY, Request
 
 log = logging.getLogger(__name__)
 

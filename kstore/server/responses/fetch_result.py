@@ -1,7 +1,6 @@
 """Errors in Fetch responses."""
 
 from kstore._native.codec.produce_fetch import NO_SESSION, FetchPayload, FetchResult, encode_fetch_response
-from kstore._native.network.connection import Request
 from kstore.errors import (
     NONE,
     FetchSessionIdNotFoundError,
@@ -14,6 +13,7 @@ from kstore.errors import (
     UnsupportedCompressionTypeError,
 )
 from kstore.errors.frames import drop_frames
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 
 # After these errors Kafka responds with an empty list of aborted transactions, after all others with null.

@@ -8,8 +8,8 @@ the image.
 from collections.abc import Iterable
 
 from kstore._native.codec.produce_fetch import FetchResult, ProduceResult
-from kstore._native.network.connection import Request
 from kstore.errors import FencedLeaderEpochError, KafkaError, NotLeaderOrFollowerError
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 
 PRODUCE_FROM = 10

@@ -2,11 +2,11 @@
 
 from typing import Any, NamedTuple
 
-from kstore._native.network.connection import Request
 from kstore.cluster.access.acl import java_address
 from kstore.cluster.image import PartitionImage
 from kstore.errors import NONE, LeaderNotAvailableError
 from kstore.model import NO_LEADER
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 
 

@@ -3,10 +3,10 @@
 import logging
 from collections.abc import Callable
 
-from kstore._native.network.connection import PENDING, Request
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import CoordinatorLoadInProgressError, KafkaError
 from kstore.protocol.messages import schema
-from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.server.connections.connection import PENDING, Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, run_for
 

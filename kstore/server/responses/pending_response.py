@@ -3,8 +3,8 @@
 from collections.abc import Callable
 from typing import Any
 
-from kstore._native.network.connection import PENDING, Request
 from kstore.protocol.schema import Message
+from kstore.server.connections.connection import PENDING, Request
 from kstore.server.responses.failure import failure_response, kept_body, reason_to_close
 from kstore.server.responses.respond import respond
 

@@ -3,6 +3,8 @@ them."""
 
 from collections.abc import Iterable, Iterator
 
+from kstore.common.steps import Steps
+from kstore.common.units import size_text
 from kstore.log.dirs.kept_space import kept_space
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.health import State
@@ -11,8 +13,6 @@ from kstore.protocol.problem_kinds import ProblemKind
 from kstore.replica.partition import Partition
 from kstore.server.context import Context
 from kstore.server.filling_disks import filling_disks
-from kstore.steps import Steps
-from kstore.units import size_text
 
 Problem = DescribeClusterResponse.BrokerProblem
 

@@ -3,15 +3,15 @@
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import TypedDict
 
-from kstore._native.network.connection import PENDING, Request
+from kstore.common.steps import Steps
 from kstore.errors import KafkaError
 from kstore.errors.kafka_words import client_message
 from kstore.protocol.headers import encode_response_header
 from kstore.protocol.schema import Message
+from kstore.server.connections.connection import PENDING, Request
 from kstore.server.context import Context
 from kstore.server.responses.failure import fail_request, kept_body
 from kstore.server.time_slices import in_slices, run_slice
-from kstore.steps import Steps
 
 # An error message may quote several ids, each as long as a string can be.
 MAX_MESSAGE_LENGTH = 1000

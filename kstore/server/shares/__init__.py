@@ -4,6 +4,6 @@
 - The leader of a partition hands out records and takes acknowledgements: from `loading` to `sessions`.
 - The group coordinator creates, resets and deletes the states of its groups: `group_states`, `lags`.
 
-In dependency order: counters, state_runner, state_client, fresh_configs, archived, loading, state_writes,
+In dependency order: counters, state_runner, state_client, fresh_configs, archived, loading, share_window, state_writes,
 letter_batches, dead_letters, share_partition, sessions, group_states, lags, shares.
 """

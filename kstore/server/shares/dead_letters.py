@@ -9,13 +9,10 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from kstore._native.batches.batch import iter_batches
-from kstore._native.queues.deliveries import Change
-from kstore._native.requests.coordinator_append import ALL_REPLICAS, CoordinatorAppend
 from kstore._native.storage.file_records import FileSlice
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.topic_changes import TopicSize
 from kstore.cluster.topic_names import validate_topic_name
-from kstore.error_names import error_name
 from kstore.errors import (
     BrokerUnreachableError,
     CorruptRecordError,
@@ -29,11 +26,14 @@ from kstore.errors import (
     TopicAuthorizationError,
     error_of,
 )
+from kstore.errors.names import error_name
 from kstore.log.config import LogConfig
+from kstore.log.queues.deliveries import Change
 from kstore.model import TopicPartition
 from kstore.protocol.messages.produce import ProduceRequest
 from kstore.replica.partition import Partition
 from kstore.server.coordinators.coordinator import Reply
+from kstore.server.coordinators.coordinator_append import ALL_REPLICAS, CoordinatorAppend
 from kstore.server.coordinators.internal_topic import create_topic
 from kstore.server.groups.group_configs import ShareSettings
 from kstore.server.metadata.catalog import log_config

@@ -8,8 +8,8 @@ import asyncio
 import logging
 from asyncio.tasks import sleep
 
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import KafkaError
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.shares.state_client import LONGEST_BACKOFF_S, StateClient
 
 rarely = RateLimitedLogger(logging.getLogger(__name__))

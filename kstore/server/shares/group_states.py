@@ -15,6 +15,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from kstore.cluster.image import DEAD_LETTERS_LEVEL, GROUP_RESOURCE, SHARE_VERSION
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.coordinator.group.decision_context import DecisionContext
 from kstore.coordinator.group.requests import LEAVE_EPOCH, HeartbeatRequest
 from kstore.coordinator.group.shard import GroupShard
@@ -25,7 +26,6 @@ from kstore.coordinator.group.topics import PartitionId
 from kstore.coordinator.share_state.state import NO_STATE, UNSET, ShareKey, ShareState
 from kstore.coordinator.writes import Ticket, coordinator_error
 from kstore.errors import CoordinatorLoadInProgressError, KafkaError, NonEmptyGroupError
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.coordinators.coordinator import Completable, Reply
 from kstore.server.groups.group_configs import DEAD_LETTER_TOPIC
 from kstore.server.groups.group_coordinator import GroupCoordinator

@@ -3,9 +3,9 @@
 import asyncio
 from collections.abc import Collection
 
-from kstore.error_names import error_name
 from kstore.errors import BrokerUnreachableError, KafkaError, LeaderNotAvailableError, error_of
 from kstore.errors.frames import drop_frames
+from kstore.errors.names import error_name
 from kstore.model import LATEST_TIMESTAMP, TopicPartition
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
 from kstore.replica.partition import CONSUMER

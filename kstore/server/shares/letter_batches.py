@@ -10,8 +10,8 @@ from typing import NamedTuple
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
 from kstore._native.compression_types import NONE, PRODUCER_COMPRESSION, ZSTD
-from kstore._native.queues.deliveries import REJECT, RELEASE, Change
 from kstore.log.config import LogConfig
+from kstore.log.queues.deliveries import REJECT, RELEASE, Change
 from kstore.model import TopicPartition
 
 PREFIX = "__dlq.errors."

@@ -11,10 +11,10 @@ import logging
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
-from kstore._native.queues.deliveries import ACKNOWLEDGED, ARCHIVED
 from kstore.coordinator.share_state.state import NO_STATE, UNSET, ShareKey, ShareState
 from kstore.errors import NotCachedError, NotLeaderOrFollowerError
 from kstore.log.partition.partition_log import TimestampAndOffset
+from kstore.log.queues.deliveries import ACKNOWLEDGED, ARCHIVED
 from kstore.log.segment.page_cache_warmup import warm_page_cache
 from kstore.replica.partition import Partition
 from kstore.server.groups.group_configs import reset_age_ms

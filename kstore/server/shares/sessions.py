@@ -9,7 +9,6 @@
 from itertools import count
 from typing import TYPE_CHECKING, Protocol
 
-from kstore._native.network.connection import Connection
 from kstore.cluster.image import DEAD_LETTERS_LEVEL, GROUP_RESOURCE
 from kstore.coordinator.group.topics import PartitionId
 from kstore.coordinator.share_state.state import ShareKey
@@ -22,6 +21,7 @@ from kstore.errors import (
 )
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
+from kstore.server.connections.connection import Connection
 from kstore.server.groups.group_configs import DEAD_LETTER_TOPIC, ShareSettings, share_settings
 from kstore.server.shares.counters import ShareCounters
 from kstore.server.shares.fresh_configs import FreshConfigs

@@ -17,9 +17,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 from kstore._native.log.log import HIGH_WATERMARK, TXN_COMMITTED, FetchData
-from kstore._native.queues.deliveries import ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, REJECT, RELEASE, Change
-from kstore._native.queues.share_window import Batches, Demand, ShareWindow
 from kstore.cluster.image import GROUP_RESOURCE
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.coordinator.share_state.state import NO_STATE, ShareKey, ShareState
 from kstore.errors import (
     CoordinatorNotAvailableError,
@@ -32,7 +31,7 @@ from kstore.errors import (
     UnknownServerError,
     UnknownTopicOrPartitionError,
 )
-from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.log.queues.deliveries import ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, REJECT, RELEASE, Change
 from kstore.replica.partition import Partition
 from kstore.server.groups.group_configs import ShareSettings
 from kstore.server.shares import archived
@@ -40,6 +39,7 @@ from kstore.server.shares.counters import ShareCounters
 from kstore.server.shares.dead_letters import REFUSALS, Source, write_letters
 from kstore.server.shares.fresh_configs import FreshConfigs
 from kstore.server.shares.loading import FirstFetch, load_state
+from kstore.server.shares.share_window import Batches, Demand, ShareWindow
 from kstore.server.shares.state_client import LONGEST_BACKOFF_S, SUMMARIZE, WRITE, Call, Result, StateClient
 from kstore.server.shares.state_writes import StateWrites, Waiter
 

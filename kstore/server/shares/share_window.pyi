@@ -1,7 +1,7 @@
 from collections.abc import Iterable, Sequence
 
-from kstore._native.queues.deliveries import Change
 from kstore._native.storage.file_records import FileSlice
+from kstore.log.queues.deliveries import Change
 from kstore.log.segment.transaction_index import AbortedTxn
 from kstore.remote.objects import Aborted
 

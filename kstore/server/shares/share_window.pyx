@@ -18,7 +18,9 @@ from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint8_t
 
 from kstore._native.batches.batch cimport has_valid_crc
 from kstore._native.libkstore cimport KS_CONTROL, KS_TRANSACTIONAL
-from kstore._native.queues.deliveries cimport (
+from kstore._native.storage.file_records cimport FileSlice
+from kstore._native.storage.scan cimport BatchHeader
+from kstore.log.queues.deliveries cimport (
     ACQUIRED,
     ARCHIVED,
     ARCHIVING,
@@ -35,8 +37,6 @@ from kstore._native.queues.deliveries cimport (
     add_change,
     new_change,
 )
-from kstore._native.storage.file_records cimport FileSlice
-from kstore._native.storage.scan cimport BatchHeader
 
 from kstore._native.batches.batch import iter_batches
 from kstore.errors import CorruptRecordError, InvalidRecordStateError, InvalidRequestError, NotCachedError

@@ -6,10 +6,10 @@ Most brokers have no share group, so each role is imported and created with its 
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from kstore._native.network.connection import Connection
 from kstore.cluster.image import SHARE_VERSION
 from kstore.errors import UnsupportedVersionError
 from kstore.model import SHARE_GROUPS_TOPIC, TopicPartition
+from kstore.server.connections.connection import Connection
 from kstore.server.coordinators.coordinator import Coordinator
 from kstore.server.coordinators.internal_topic import InternalTopic
 

@@ -15,6 +15,7 @@ from functools import lru_cache
 from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
 
+from kstore.common.isolation import isolated, log_failure
 from kstore.coordinator.share_state.records import state_of, struct_of
 from kstore.coordinator.share_state.shard import Operation, StateShard
 from kstore.coordinator.share_state.state import UNSET, ShareKey, ShareState
@@ -29,7 +30,6 @@ from kstore.errors import (
     error_of,
 )
 from kstore.errors.kafka_words import own_words
-from kstore.isolation import isolated, log_failure
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol.api_keys import Api
 from kstore.protocol.messages import schema

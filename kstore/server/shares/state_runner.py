@@ -4,13 +4,13 @@ import logging
 from typing import TYPE_CHECKING
 
 from kstore._native.batches.batch import RecordBatch, iter_batches
-from kstore._native.requests.coordinator_append import ALL_REPLICAS
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.coordinator.share_state.shard import StateConfig, StateShard
 from kstore.coordinator.share_state.state import ShareKey
 from kstore.errors import KafkaError
 from kstore.model import TopicPartition
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.partition import Partition
+from kstore.server.coordinators.coordinator_append import ALL_REPLICAS
 from kstore.server.coordinators.shard_runner import LogSettings, ShardRunner
 from kstore.server.coordinators.sound_reads import sound_reads
 from kstore.server.time_slices import TimeSlices

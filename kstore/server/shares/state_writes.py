@@ -8,10 +8,10 @@ after it, so it is confirmed only when all changes up to its own are committed.
 
 from collections.abc import Callable
 
-from kstore._native.queues.deliveries import Change
-from kstore._native.queues.share_window import ShareWindow
 from kstore.coordinator.share_state.state import Range, ShareState
 from kstore.errors import KafkaError
+from kstore.log.queues.deliveries import Change
+from kstore.server.shares.share_window import ShareWindow
 
 Waiter = Callable[[KafkaError | None], None]
 

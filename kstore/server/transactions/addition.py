@@ -6,7 +6,7 @@ from asyncio.tasks import sleep
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Any
 
-from kstore._native.partition_set import PartitionSet
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import (
     NONE,

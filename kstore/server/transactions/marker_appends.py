@@ -3,8 +3,7 @@
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from kstore._native.partition_set import PartitionSet
-from kstore._native.requests.markers import MarkerAppendsCore
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.writes import Marker
 from kstore.errors import (
     CoordinatorLoadInProgressError,
@@ -14,6 +13,7 @@ from kstore.errors import (
     NotLeaderOrFollowerError,
 )
 from kstore.model import GROUPS_TOPIC, TopicPartition
+from kstore.server.coordinators.markers import MarkerAppendsCore
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext

@@ -13,10 +13,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from kstore._native.batches.batch import RecordBatch, iter_batches
 from kstore._native.batches.record import COMMIT_MARKER
-from kstore._native.partition_set import PartitionSet
-from kstore._native.requests.coordinator_append import TIMEOUT_MS
 from kstore.coordinator.transaction.lost_markers import Decisions, StoredMarker
 from kstore.coordinator.transaction.metadata import PREPARE_COMMIT, PREPARED, TransactionMetadata
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.transaction.records import read_value, transaction_key
 from kstore.coordinator.transaction.shard import TransactionShard
 from kstore.coordinator.writes import Marker
@@ -26,6 +25,7 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.producers.producer_snapshots import SNAPSHOT_SUFFIX
 from kstore.log.storage.directory import file_name
 from kstore.model import TopicPartition
+from kstore.server.coordinators.coordinator_append import TIMEOUT_MS
 from kstore.server.coordinators.shard_runner import ShardRunner
 from kstore.server.coordinators.sound_reads import sound_reads
 from kstore.server.time_slices import TimeSlices

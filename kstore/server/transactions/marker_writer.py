@@ -6,13 +6,12 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
-from kstore._native.partition_set import PartitionSet
-from kstore._native.requests.markers import epochs_ahead
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.coordinator.transaction.metadata import LAST_EPOCH_OF_PRODUCERS, NO_PARTITIONS
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.transaction.shard import TransactionShard
 from kstore.coordinator.transaction.transaction import Markers
 from kstore.coordinator.writes import Marker, ProducerEpoch
-from kstore.error_names import error_name
 from kstore.errors import (
     BrokerUnreachableError,
     InvalidProducerEpochError,
@@ -20,9 +19,10 @@ from kstore.errors import (
     TransactionCoordinatorFencedError,
     UnknownServerError,
 )
+from kstore.errors.names import error_name
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
-from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.server.coordinators.markers import epochs_ahead
 from kstore.server.coordinators.shard_runner import ShardRunner
 from kstore.server.transactions.marker_appends import MarkerAppends, MarkerErrors
 

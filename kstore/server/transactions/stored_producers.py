@@ -1,6 +1,6 @@
 """Finds a transactional producer in all partitions of a single broker, whose coordinator may have lost records."""
 
-from kstore._native.partition_set import PartitionSet
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.transaction.transaction import ProducerInPartitions
 from kstore.model import NO_PRODUCER_EPOCH, TopicPartition
 from kstore.replica.manager import ReplicaManager

@@ -4,13 +4,13 @@ import logging
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from kstore._native.requests.coordinator_append import ALL_REPLICAS, TIMEOUT_MS
 from kstore.cluster.image import TRANSACTION_VERSION
 from kstore.coordinator.transaction.config import TransactionConfig
 from kstore.coordinator.transaction.shard import TransactionShard
 from kstore.coordinator.transaction.transaction import Markers
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
+from kstore.server.coordinators.coordinator_append import ALL_REPLICAS, TIMEOUT_MS
 from kstore.server.coordinators.shard_runner import LogSettings, ShardRunner
 from kstore.server.transactions.marker_repair import MarkerRepair
 from kstore.server.transactions.marker_writer import MarkerWriter

@@ -7,9 +7,8 @@ Without this check a late batch of an ended transaction would open a new one tha
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from kstore._native.partition_set import PartitionSet
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.writes import ProducerEpoch
-from kstore.error_names import error_name
 from kstore.errors import (
     NONE,
     ClusterAuthorizationError,
@@ -27,6 +26,7 @@ from kstore.errors import (
     error_of,
 )
 from kstore.errors.frames import drop_frames
+from kstore.errors.names import error_name
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 from kstore.server.coordinators.coordinator import Coordinator

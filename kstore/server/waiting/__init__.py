@@ -1,5 +1,6 @@
 """Requests that wait for data, replicas or the disk, and the fetch sessions of clients.
 
-Files in dependency order: fetch_session, purgatory, effects, disk_threads, flusher, round_writer,
-journal_keeper, journals, log_starts, damage_counts, cold_reads, loop_relief, held_writers, hung_disks.
+Files in dependency order: watchers, fetch_session_core, fetch_session, purgatory_core, purgatory, effects_core,
+effects, disk_threads, flusher_core, flusher, round_writer_core, round_writer, journal_keeper, journals, log_starts,
+damage_counts, cold_reads, loop_relief, held_writers, hung_disks.
 """

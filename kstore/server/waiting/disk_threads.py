@@ -16,7 +16,7 @@ from functools import partial
 from typing import NamedTuple, Protocol, TypeVar
 
 from kstore.clock import Clock
-from kstore.isolation import log_failure
+from kstore.common.isolation import log_failure
 from kstore.log.dirs.background_work import Work
 from kstore.server.lazy_threads import LazyThreads
 

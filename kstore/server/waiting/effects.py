@@ -6,9 +6,6 @@ Appends and high watermarks are collected until the end of the turn (`EffectsCor
 from collections.abc import Callable, Mapping
 from typing import Protocol
 
-from kstore._native.replica.offset_effects import LowWatermarkMoved
-from kstore._native.requests.effects import EffectsCore
-from kstore._native.requests.purgatory import FetchPurgatory
 from kstore.model import TopicPartition
 from kstore.replica.effects import (
     Effect,
@@ -20,7 +17,10 @@ from kstore.replica.effects import (
     LeadershipRenewed,
     LogStartAdvanced,
 )
+from kstore.replica.offset_effects import LowWatermarkMoved
+from kstore.server.waiting.effects_core import EffectsCore
 from kstore.server.waiting.purgatory import DeletePurgatory, ProducePurgatory
+from kstore.server.waiting.purgatory_core import FetchPurgatory
 
 
 class PartitionCoordinator(Protocol):

@@ -1,9 +1,9 @@
 from libc.stdint cimport int64_t
 
-from kstore._native.network.turn_scheduler cimport TurnEnd
-from kstore._native.replica.partition cimport PartitionCore
-from kstore._native.requests.purgatory cimport FetchPurgatory, Purgatory
-from kstore._native.requests.watchers cimport Watchers
+from kstore.replica.partition_core cimport PartitionCore
+from kstore.server.connections.turn_scheduler cimport TurnEnd
+from kstore.server.waiting.purgatory_core cimport FetchPurgatory, Purgatory
+from kstore.server.waiting.watchers cimport Watchers
 
 
 cdef class EffectsCore(TurnEnd):

@@ -1,8 +1,8 @@
 from abc import abstractmethod
 from collections.abc import Callable
 
-from kstore._native.requests.purgatory import FetchPurgatory, Purgatory
 from kstore.replica.effects import Effect
+from kstore.server.waiting.purgatory_core import FetchPurgatory, Purgatory
 
 class EffectsCore:
     is_in_request: bool
@@ -17,7 +17,7 @@ class EffectsCore:
     def deliver(self, effects: tuple[Effect, ...]) -> None: ...
     def end_turn(self) -> None: ...
 
-    # The steps that `Effects` in `server/waiting/effects.py` adds:
+    # The steps that `Effects` in `effects.py` adds:
 
     @abstractmethod
     def dispatch(self, effect: Effect) -> None:

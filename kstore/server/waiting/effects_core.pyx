@@ -9,13 +9,13 @@ return effects, which name the partition by its key.
 
 from libc.stdint cimport int64_t
 
-from kstore._native.network.turn_scheduler cimport TurnEnd
-from kstore._native.replica.leader cimport HighWatermarkAdvanced
-from kstore._native.replica.partition cimport PartitionCore
-from kstore._native.requests.purgatory cimport FetchPurgatory, Purgatory
-from kstore._native.requests.watchers cimport APPENDED, COMMITTED, Watchers
+from kstore.replica.leader_core cimport HighWatermarkAdvanced
+from kstore.replica.partition_core cimport PartitionCore
+from kstore.server.connections.turn_scheduler cimport TurnEnd
+from kstore.server.waiting.purgatory_core cimport FetchPurgatory, Purgatory
+from kstore.server.waiting.watchers cimport APPENDED, COMMITTED, Watchers
 
-from kstore._native.replica.offset_effects import RecordsAppended
+from kstore.replica.offset_effects import RecordsAppended
 
 
 cdef Watchers keep(Purgatory purgatory, PartitionCore partition):

@@ -1,9 +1,9 @@
-"""Creates and evicts fetch sessions (FetchSession.scala). `_native/requests/fetch_session.pyx` explains them."""
+"""Creates and evicts fetch sessions (FetchSession.scala). `fetch_session_core.pyx` explains them."""
 
 import os
 
 from kstore._native.codec.produce_fetch import NO_SESSION
-from kstore._native.requests.fetch_session import MAX_INT32, FetchSession, FetchSessionCacheCore
+from kstore.server.waiting.fetch_session_core import MAX_INT32, FetchSession, FetchSessionCacheCore
 
 # A session younger than this is not evicted for a larger one. A session unused for longer is closed, whereas Kafka
 # keeps it until it needs the slot (FetchSession.scala).

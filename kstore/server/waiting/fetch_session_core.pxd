@@ -1,8 +1,8 @@
 from libc.stdint cimport int32_t, int64_t
 
 from kstore._native.codec.produce_fetch cimport FetchFields, FetchOffsets, FetchPayload, FetchResult
-from kstore._native.replica.partition cimport PartitionCore
-from kstore._native.requests.watchers cimport Waiter, Watch
+from kstore.replica.partition_core cimport PartitionCore
+from kstore.server.waiting.watchers cimport Waiter, Watch
 
 
 cdef class FetchSession

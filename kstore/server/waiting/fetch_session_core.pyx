@@ -13,7 +13,7 @@ A full fetch has a session too, without an id and with all partitions active. It
 fetch, which mostly names the same partitions.
 
 Always true: each partition of a session is active, or watches its log.
-`server/waiting/fetch_session.py` gives sessions their ids, and evicts them.
+`fetch_session.py` gives sessions their ids, and evicts them.
 """
 
 cimport cython
@@ -32,8 +32,8 @@ from kstore._native.codec.produce_fetch cimport (
     FetchResult,
 )
 from kstore._native.lists cimport push, shorten, take
-from kstore._native.replica.prefetch cimport PREFETCHED, prefetch, prefetch_partitions
-from kstore._native.requests.watchers cimport ALTERED, APPENDED, COMMITTED, LEADER_CHANGED, Change, Waiter, Watch
+from kstore.replica.prefetch cimport PREFETCHED, prefetch, prefetch_partitions
+from kstore.server.waiting.watchers cimport ALTERED, APPENDED, COMMITTED, LEADER_CHANGED, Change, Waiter, Watch
 
 from kstore.errors import FetchSessionIdNotFoundError, FetchSessionTopicIdError, InvalidFetchSessionEpochError
 

@@ -12,18 +12,18 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from functools import partial
 
-from kstore._native.durations import Durations
 from kstore._native.log.flush import Scope
-from kstore._native.requests.flusher import FlusherCore, FlushRequest
 from kstore.clock import Clock
+from kstore.common.isolation import isolated, log_failure
 from kstore.errors import KafkaError, KafkaStorageError
-from kstore.isolation import isolated, log_failure
 from kstore.log.dirs.background_work import FlushWork
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.replica.partition import Partition
+from kstore.server.durations import Durations
 from kstore.server.waiting.disk_threads import DiskThreads, DiskWork, resolve
 from kstore.server.waiting.effects import Effects
+from kstore.server.waiting.flusher_core import FlusherCore, FlushRequest
 
 OnWritable = Callable[[KafkaError | None], object]
 

@@ -1,9 +1,9 @@
 cimport cython
 
-from kstore._native.durations cimport Durations
-from kstore._native.network.connection cimport Connection
-from kstore._native.replica.partition cimport PartitionCore
-from kstore._native.requests.effects cimport EffectsCore
+from kstore.replica.partition_core cimport PartitionCore
+from kstore.server.connections.connection cimport Connection
+from kstore.server.durations cimport Durations
+from kstore.server.waiting.effects_core cimport EffectsCore
 
 cdef enum:
     # An idempotent producer has at most this many requests in flight.
@@ -30,7 +30,8 @@ cdef class FlusherCore:
     cdef public dict _running, _held, _idle, _syncing
     # Moving average of the time that a thread needs for one flush.
     cdef public long long _flush_ns
-    # The last connection that got a response after a flush while its window was full, or None (`round_writer.pyx`).
+    # The last connection that got a response after a flush while its window was full, or None.
+    # `round_writer_core.pyx` uses it.
     cdef Connection refilling
 
     cdef bint start(self, dict end_offsets, object on_done, object on_each, bint is_direct) except -1

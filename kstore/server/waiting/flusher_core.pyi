@@ -1,10 +1,10 @@
 from abc import abstractmethod
 from collections.abc import Callable
 
-from kstore._native.durations import Durations
 from kstore.errors import KafkaError
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.replica.partition import Partition
+from kstore.server.durations import Durations
 
 class FlushRequest: ...
 
@@ -22,7 +22,7 @@ class FlusherCore:
     ) -> None: ...
     def _continue(self, waiters: list[tuple[FlushRequest, Partition]], ended: list[FlushRequest]) -> int: ...
 
-    # The steps that `Flusher` in `server/waiting/flusher.py` adds:
+    # The steps that `Flusher` in `flusher.py` adds:
 
     @abstractmethod
     def _exception_of(self, failure: BaseException) -> Exception:

@@ -1,4 +1,4 @@
-"""The flushes that responses wait for. `server/waiting/flusher.py` explains the fields, and has the rare steps."""
+"""The flushes that responses wait for. `flusher.py` explains the fields, and has the rare steps."""
 
 cimport cython
 from libc.stdint cimport int64_t
@@ -6,14 +6,14 @@ from libc.stdint cimport int64_t
 from kstore._native.log.flush cimport FlushJobCore, Scope
 from kstore._native.log.journal cimport JournalCore
 from kstore._native.log.log cimport LogCore
-from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.system_clock cimport now_ns
+from kstore.replica.partition_core cimport PartitionCore
 
 import time
 
 from kstore._native.storage.writeback import start_writeback
+from kstore.common.isolation import log_failure
 from kstore.errors import NotLeaderOrFollowerError
-from kstore.isolation import log_failure
 
 cdef enum:
     # One thread runs as many flushes as take about this long, because passing one to a thread costs as much CPU as a

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from kstore._native.system import calls
-from kstore.isolation import isolated
+from kstore.common.isolation import isolated
 from kstore.log.storage.back_pressure import Resume
 from kstore.log.storage.log_dir import LogDir
 from kstore.log.storage.writeback import Writeback

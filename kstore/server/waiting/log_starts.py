@@ -9,7 +9,7 @@ from functools import partial
 from typing import NamedTuple
 
 from kstore.clock import Clock
-from kstore.isolation import log_failure
+from kstore.common.isolation import log_failure
 from kstore.log.dirs.background_work import LogStartsWork
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.partition_log import PartitionLog

@@ -1,7 +1,7 @@
 """Lets other cores check compressed batches, but only while the event loop is the limit.
 
 The way to a thread and back costs CPU time, so the event loop normally checks all batches itself. The checks here take
-milliseconds (`_native/requests/early_checks.pyx`). A batch that may take seconds goes to the threads in
+milliseconds (`server/handlers/produce_early_checks.pyx`). A batch that may take seconds goes to the threads in
 `context.batch_checks` instead, so that no ordinary request queues behind it.
 """
 

@@ -6,8 +6,8 @@ after its timeout, or when the leader changes (DelayedProduce.scala, DelayedFetc
 
 from collections.abc import Callable
 
-from kstore._native.requests import purgatory as native
 from kstore.model import TopicPartition
+from kstore.server.waiting import purgatory_core as native
 
 
 class DelayedRequest:

@@ -1,7 +1,7 @@
 from libc.stdint cimport int64_t
 
-from kstore._native.requests.watchers cimport Change, Waiter, Watch, Watchers
 from kstore._native.system_clock cimport LoopTime
+from kstore.server.waiting.watchers cimport Change, Waiter, Watch, Watchers
 
 
 cdef class Timer:

@@ -2,8 +2,8 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from kstore._native.requests.watchers import Watchers
 from kstore.model import TopicPartition
+from kstore.server.waiting.watchers import Watchers
 
 class Timer:
     def cancel(self) -> None: ...

@@ -4,10 +4,10 @@ cimport cython
 from libc.stdint cimport int64_t
 
 from kstore._native.lists cimport keep_spare, push, take_spare
-from kstore._native.requests.watchers cimport (
+from kstore._native.system_clock cimport LoopTime
+from kstore.server.waiting.watchers cimport (
     ALTERED, APPENDED, COMMITTED, LEADER_CHANGED, Change, Waiter, Watch, Watchers,
 )
-from kstore._native.system_clock cimport LoopTime
 
 
 cdef enum:

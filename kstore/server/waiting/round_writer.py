@@ -1,13 +1,13 @@
-"""The thread that writes the rounds of one journal. `_native/requests/round_writer.pyx` has the path of each round."""
+"""The thread that writes the rounds of one journal. `round_writer_core.pyx` has the path of each round."""
 
 import asyncio
 import os
 from contextlib import ExitStack
 from threading import Thread
 
-from kstore._native.requests.flusher import FlusherCore
-from kstore._native.requests.round_writer import RoundWriterCore
 from kstore.log.journal.journal import Journal
+from kstore.server.waiting.flusher_core import FlusherCore
+from kstore.server.waiting.round_writer_core import RoundWriterCore
 
 
 class RoundWriter(RoundWriterCore):

@@ -1,8 +1,8 @@
 import asyncio
 
 from kstore._native.log.journal import Round
-from kstore._native.requests.flusher import FlusherCore
 from kstore.log.journal.journal import Journal
+from kstore.server.waiting.flusher_core import FlusherCore
 
 class RoundWriterCore:
     _order_reader: int

@@ -1,6 +1,6 @@
 """Passes the rounds of one journal to a thread and back. That thread never takes the GIL.
 
-A byte in one pipe wakes the thread, and a byte in another one wakes the event loop. `server/waiting/round_writer.py`
+A byte in one pipe wakes the thread, and a byte in another one wakes the event loop. `round_writer.py`
 starts and stops the thread.
 
 librdkafka sends one partition in each request, so its rate is the number of requests that a round serves. If a round
@@ -14,9 +14,9 @@ from libc.stdint cimport int64_t
 from posix.unistd cimport read, write
 
 from kstore._native.log.journal cimport JournalCore, Round
-from kstore._native.network.connection cimport Connection
-from kstore._native.requests.flusher cimport PRODUCER_WINDOW, FlusherCore
 from kstore._native.system_clock cimport now_ns
+from kstore.server.connections.connection cimport Connection
+from kstore.server.waiting.flusher_core cimport PRODUCER_WINDOW, FlusherCore
 
 cdef enum:
     STOP = 0

@@ -4,7 +4,8 @@
                                        |
                                      Waiter                           the request that waits, if there is one
 
-A change follows these pointers, and needs no key, look-up or new object. `purgatory.pyx` has the lists by partition.
+A change follows these pointers, and needs no key, look-up or new object. `purgatory_core.pyx` has the lists by
+partition.
 """
 
 cimport cython

@@ -17,8 +17,8 @@ from pickle import PicklingError
 from types import MethodType
 from typing import Any
 
+from kstore.common.late_imports import load
 from kstore.errors import KstoreError
-from kstore.late_imports import load
 from kstore.testing.child import logs
 from kstore.testing.child.channel import Channel
 from kstore.testing.child.forwarding import Forwarding

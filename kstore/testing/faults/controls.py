@@ -29,7 +29,7 @@ from kstore.testing.settings import BROKER_LISTENER
 from kstore.testing.waiting import CLIENT_TIMEOUT_S, in_thread
 
 if TYPE_CHECKING:
-    from kstore._native.network.connection import Connection
+    from kstore.server.connections.connection import Connection
     from kstore.testing.node import Node
     from kstore.testing.nodes import Nodes
 

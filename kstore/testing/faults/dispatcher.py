@@ -2,10 +2,10 @@
 
 from collections.abc import Mapping
 
-from kstore._native.network.connection import PENDING, Request
 from kstore.errors import InvalidRequestError, UnsupportedVersionError
 from kstore.protocol.api_keys import Api, api_name
 from kstore.protocol.messages.api_versions import ApiVersionsResponse
+from kstore.server.connections.connection import PENDING, Request
 from kstore.server.context import Context
 from kstore.server.dispatch import Dispatcher
 from kstore.server.responses.respond import respond

@@ -6,13 +6,13 @@ the connection are never handled before a delayed one.
 
 from collections.abc import Callable
 
-from kstore._native.network.connection import PENDING, Request
 from kstore.errors import InvalidRequestError, error_of
 from kstore.protocol.api_keys import Api
 from kstore.protocol.error_responses.targets import Target
 from kstore.protocol.messages import schema
 from kstore.protocol.schema import Message
 from kstore.replica.refused_batches import unknown_topic
+from kstore.server.connections.connection import PENDING, Request
 from kstore.server.handlers.produce import note_refusal
 from kstore.server.responses.respond import respond
 from kstore.testing.faults.fault import DELAY, ERROR, NO_ANSWER, WRONG_CHECKSUM, Fault, FaultList

@@ -4,8 +4,8 @@ import threading
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, NamedTuple, TypedDict
 
-from kstore.error_names import ERROR_CODES, error_name
 from kstore.errors import NONE
+from kstore.errors.names import ERROR_CODES, error_name
 from kstore.protocol.api_keys import Api, api_name
 from kstore.protocol.error_responses.layouts import PARTITION, TOPIC, WITHOUT_ERRORS, has_level
 from kstore.server.apis import APIS
@@ -14,7 +14,7 @@ from kstore.testing.refusals import Refusals
 from kstore.testing.waiting import CLIENT_TIMEOUT_S, in_thread, poll
 
 if TYPE_CHECKING:
-    from kstore._native.network.connection import Connection, Request
+    from kstore.server.connections.connection import Connection, Request
     from kstore.testing.faults.targets import DecodedRequest
 
 ERROR, DELAY, NO_ANSWER, DISCONNECT, WRONG_CHECKSUM = "error", "delay", "no_answer", "disconnect", "wrong_checksum"

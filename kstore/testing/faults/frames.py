@@ -2,11 +2,11 @@
 
 from typing import Any
 
-from kstore._native.network.connection import Request
 from kstore.protocol.framing import LENGTH_SIZE
 from kstore.protocol.headers import encode_response_header
 from kstore.protocol.messages import schema
 from kstore.protocol.schema import MessageStruct
+from kstore.server.connections.connection import Request
 
 # The result of a handler: bytes, a list of bytes and file slices, or None for no response.
 Frame = Any

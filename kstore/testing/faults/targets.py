@@ -4,11 +4,11 @@ from collections.abc import Iterator
 from functools import cached_property
 
 from kstore._native.codec.produce_fetch import INITIAL_EPOCH
-from kstore._native.network.connection import Request
 from kstore.protocol.api_keys import Api
 from kstore.protocol.error_responses.targets import Target, key_of, targets_of
 from kstore.protocol.messages import schema
 from kstore.protocol.schema import MessageStruct
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 
 

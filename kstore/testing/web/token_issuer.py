@@ -10,7 +10,7 @@ from urllib.parse import parse_qsl, unquote_plus
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from kstore._native.system_clock import SystemClock
-from kstore.extras import how_to_install
+from kstore.common.extras import how_to_install
 from kstore.security.jaas import OAUTH_MODULE
 from kstore.server.config.oauth.classes import SIGNED_HANDLER
 from kstore.server.config.oauth.token_rules import HANDLER, JWKS_URL

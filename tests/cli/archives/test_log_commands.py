@@ -6,7 +6,7 @@ import pytest
 
 from kstore import LogStore
 from kstore.client.stores.catalog import ArchivedTopic
-from kstore.embedded.verifying import archive_check
+from kstore.operations.verifying import archive_check
 from tests.embedded.archives.histories import flip_byte, manifest_file, write_transactions
 
 

@@ -12,10 +12,10 @@ from kstore.cli.admin.changes import commit_offsets
 from kstore.cli.clients.pool import Pool
 from kstore.client.stores.catalog import find_topic
 from kstore.client.stores.directory import DirectoryStore
+from kstore.common.times import timestamp_text
 from kstore.protocol.messages.offset_fetch import OffsetFetchRequest
 from kstore.remote.restore_notes import RestoreNote
 from kstore.server.config.environment.volume import DEFAULT_CLUSTER_ID
-from kstore.times import timestamp_text
 from tests.cli.exports.sites import EXPORT, IMPORT, PLAN, WITH_ACLS, edit, import_edited, numbered, saved
 from tests.fix_tiered import NEVER_ROLLS_BY_AGE, TIERED
 from tests.judge.java import wait_until

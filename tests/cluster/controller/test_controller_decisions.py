@@ -10,6 +10,7 @@ from kstore.cluster.controller.log_end_tracker import MAX_UNANSWERED_QUERIES
 from kstore.cluster.controller.plan import Plan
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, PartitionImage, TopicImage
 from kstore.cluster.zk.restore import restored_state
+from kstore.common.steps import finish
 from kstore.errors import (
     ElectionNotNeededError,
     EligibleLeadersNotAvailableError,
@@ -26,7 +27,6 @@ from kstore.model import TopicPartition
 from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest
 from kstore.protocol.messages.stop_replica import StopReplicaRequest
 from kstore.protocol.messages.update_metadata import UpdateMetadataRequest
-from kstore.steps import finish
 from tests.executed_lines import executed_lines
 
 KEY = TopicPartition("orders", 0)

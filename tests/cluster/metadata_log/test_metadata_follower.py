@@ -4,9 +4,9 @@ import pytest
 
 from kstore.cluster.metadata_log.metadata_follower import MetadataFollower
 from kstore.cluster.records import encode_at_level
+from kstore.common.steps import finish
 from kstore.errors import CorruptRecordError
 from kstore.protocol.messages import metadata_records as kinds
-from kstore.steps import finish
 from tests.judge.wire_client import batch
 
 

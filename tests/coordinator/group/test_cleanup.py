@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from kstore._native.groups.offsets import OffsetToCommit
 from kstore.coordinator.group.cleanup import BATCH_BYTES, OFFSETS_PER_EXPIRY_STEP
 from kstore.coordinator.group.config import DAY_MS, GroupConfig
+from kstore.coordinator.group.offsets_core import OffsetToCommit
 from kstore.coordinator.group.records import GroupKey, group_tombstone, offset_tombstone, read_key
 from kstore.errors import (
     CoordinatorLoadInProgressError,

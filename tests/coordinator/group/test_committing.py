@@ -2,10 +2,10 @@
 
 import pytest
 
-from kstore._native.groups.offsets import OffsetAndMetadata, OffsetToCommit
-from kstore._native.groups.rows import FetchedOffset
 from kstore.coordinator.group.config import GroupConfig
+from kstore.coordinator.group.offsets_core import OffsetAndMetadata, OffsetToCommit
 from kstore.coordinator.group.records import OffsetKey, read_key, read_offset_value
+from kstore.coordinator.group.rows import FetchedOffset
 from kstore.errors import (
     CoordinatorNotAvailableError,
     FencedInstanceIdError,

@@ -4,11 +4,11 @@ from struct import pack
 
 import pytest
 
-from kstore._native.groups.offsets import OffsetAndMetadata, OffsetToCommit
-from kstore._native.groups.rows import FetchedOffset
 from kstore.coordinator.group.classic.records import group_record, read_group_value
 from kstore.coordinator.group.config import GroupConfig
+from kstore.coordinator.group.offsets_core import OffsetAndMetadata, OffsetToCommit
 from kstore.coordinator.group.records import group_tombstone, offset_tombstone
+from kstore.coordinator.group.rows import FetchedOffset
 from kstore.coordinator.group.shard import GroupShard
 from kstore.errors import CorruptRecordError, UnstableOffsetCommitError
 from tests.fix_coordinator_log import CoordinatorLog

@@ -2,9 +2,9 @@
 
 import pytest
 
-from kstore._native.groups.offsets import OffsetAndMetadata, OffsetToCommit
 from kstore.coordinator.group.consumer.member import Subscription
 from kstore.coordinator.group.consumer.records import GROUP_EPOCH, MATCHES, SUBSCRIPTION, GroupEpoch, Matches
+from kstore.coordinator.group.offsets_core import OffsetAndMetadata, OffsetToCommit
 from kstore.coordinator.group.records import NewerKey, newer_key
 from kstore.coordinator.group.share import records as share
 from kstore.errors import (

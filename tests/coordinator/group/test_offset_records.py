@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kstore._native.groups.offsets import OffsetAndMetadata
+from kstore.coordinator.group.offsets_core import OffsetAndMetadata
 from kstore.coordinator.group.records import NO_EXPIRY, offset_records, read_key, read_offset_value
 from kstore.model import ZERO_UUID
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kstore._native.groups.offsets import commit_results, offsets_to_commit
+from kstore.coordinator.group.offsets_core import commit_results, offsets_to_commit
 from kstore.protocol.messages.offset_commit import OffsetCommitRequest
 from kstore.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest
 

@@ -6,9 +6,9 @@ from struct import pack
 
 import pytest
 
-from kstore._native.groups.offsets import OffsetAndMetadata
 from kstore.coordinator.group.classic.member import Member
 from kstore.coordinator.group.classic.records import StoredGroup, group_record, read_group_value
+from kstore.coordinator.group.offsets_core import OffsetAndMetadata
 from kstore.coordinator.group.records import (
     GroupKey,
     NewerKey,

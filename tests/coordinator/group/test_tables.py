@@ -2,7 +2,7 @@
 
 import pytest
 
-from kstore._native.groups.tables import encode_key
+from kstore.coordinator.group.tables import encode_key
 
 
 def test_strings_have_their_length_in_front():

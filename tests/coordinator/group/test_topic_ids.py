@@ -2,7 +2,7 @@
 
 import pytest
 
-from kstore._native.groups.offsets import OffsetAndMetadata, OffsetToCommit
+from kstore.coordinator.group.offsets_core import OffsetAndMetadata, OffsetToCommit
 from kstore.coordinator.group.records import read_offset_value
 from kstore.coordinator.group.topics import Topic, Topics
 from kstore.model import ZERO_UUID

@@ -2,8 +2,8 @@
 
 from itertools import count
 
-from kstore._native.partition_set import PartitionSet
 from kstore.coordinator.transaction.config import TransactionConfig
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.transaction.requests import InitRequest
 from kstore.coordinator.transaction.shard import TransactionShard
 from kstore.model import TopicPartition

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import pytest
 
-from kstore._native.partition_set import PartitionSet
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol.messages.transaction_records import TransactionLogValue
 

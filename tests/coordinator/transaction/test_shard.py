@@ -2,8 +2,8 @@
 
 import pytest
 
-from kstore._native.partition_set import PartitionSet
 from kstore.coordinator.transaction.metadata import LAST_EPOCH_OF_PRODUCERS, TransactionState
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import (
     ConcurrentTransactionsError,

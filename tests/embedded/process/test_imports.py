@@ -22,12 +22,12 @@ print(*set(sys.modules) - before)
 NEVER_NEEDED = [
     *("asyncio", "ctypes", "dataclasses", "hashlib", "inspect", "pathlib", "random", "shutil", "socket", "tempfile"),
     *("crc32c", "lz4", "snappy", "zstandard"),
-    *("kstore.cluster", "kstore.protocol", "kstore.server", "kstore.embedded.backups", "kstore.embedded.store"),
+    *("kstore.cluster", "kstore.protocol", "kstore.server", "kstore.operations.backups", "kstore.embedded.store"),
     *("kstore.embedded.queues.queue", "kstore.embedded.queues.finished", "kstore.embedded.reading.views.scan"),
 ]
 ONLY_FOR_SHARED_LOGS = [
     *("kstore.embedded.readonly", "kstore.embedded.shared"),
-    *("kstore.log.checks", "kstore.log.cleaner.cleaner", "kstore.log.cleaner.holds", "kstore._native.queues"),
+    *("kstore.log.checks", "kstore.log.cleaner.cleaner", "kstore.log.cleaner.holds", "kstore.log.queues"),
 ]
 
 

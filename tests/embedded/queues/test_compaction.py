@@ -6,8 +6,8 @@ import struct
 import pytest
 
 import kstore
-from kstore._native.queues.change_file import encode_entries
-from kstore._native.queues.deliveries import Change
+from kstore.log.queues.change_file import encode_entries
+from kstore.log.queues.deliveries import Change
 from kstore.log.storage.reader_files import match_queue_header, other_readers
 from tests.embedded.logs import offsets, open_log
 from tests.embedded.queues.jobs import drain

@@ -7,8 +7,8 @@ from datetime import timedelta
 import pytest
 
 import kstore
-from kstore._native.queues.deliveries import AVAILABLE, Change
 from kstore.embedded.queues import resetting
+from kstore.log.queues.deliveries import AVAILABLE, Change
 from tests.embedded.logs import fill, first_segment, flip, open_log
 from tests.embedded.queues.jobs import drain
 from tests.embedded.reading.test_isolation import Transactions

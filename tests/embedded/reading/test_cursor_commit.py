@@ -3,7 +3,7 @@ from zlib import crc32
 import pytest
 
 from kstore import Record
-from kstore._native.library.cursor_commit import checksum_of
+from kstore.embedded.reading.cursor_commit import checksum_of
 
 
 @pytest.mark.parametrize(

@@ -14,8 +14,8 @@ import pytest
 
 import kstore
 from kstore._native.batches.builder import BatchBuilder
-from kstore._native.library.key_offsets import KeyOffsets
-from kstore._native.library.piece import piece_of
+from kstore.embedded.reading.piece import piece_of
+from kstore.embedded.reading.views.table_core import KeyOffsets
 from kstore.log.storage import cached_file
 from tests.cli.run import Kstore
 from tests.embedded.logs import first_segment, flip, open_log, wait_for

@@ -12,9 +12,9 @@ import pytest
 
 import kstore
 from kstore._native.batches.batch import HEADER_SIZE, iter_batches
-from kstore._native.library.piece import Piece
 from kstore._native.storage.file_records import FileSlice
 from kstore.embedded.reading.cuts import LEAST_PART, MOST_PART, find_cut
+from kstore.embedded.reading.piece import Piece
 from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.views import arrow
 from kstore.embedded.reading.views.log_parts import LogPart

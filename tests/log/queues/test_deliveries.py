@@ -5,7 +5,8 @@ from dataclasses import dataclass
 
 import pytest
 
-from kstore._native.queues.deliveries import (
+from kstore.errors import InvalidRecordStateError
+from kstore.log.queues.deliveries import (
     ACCEPT,
     ACKNOWLEDGED,
     ACQUIRED,
@@ -19,7 +20,6 @@ from kstore._native.queues.deliveries import (
     Change,
     Deliveries,
 )
-from kstore.errors import InvalidRecordStateError
 
 
 def by_offset(changes):

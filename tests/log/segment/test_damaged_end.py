@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from kstore.cli.commands.log.dump import Dump, DumpOptions
-from kstore.embedded.verifying.files import describe_file
 from kstore.errors import KafkaStorageError
 from kstore.log.config import LogConfig
 from kstore.log.file_table import INCARNATION_FILE
@@ -18,6 +17,7 @@ from kstore.log.segment.damaged_end import keep_damaged_end
 from kstore.log.segment.segment import Segment
 from kstore.log.storage.directory import DAMAGED_SUFFIX, DiskDirectory
 from kstore.log.storage.log_dir import LogDir
+from kstore.operations.verifying.files import describe_file
 from tests.log.build import append, batch, batches_of, crash, fill, offsets_of, open_log
 from tests.log.build_segment import add, segment
 from tests.log.memory_directory import MemoryDirectory

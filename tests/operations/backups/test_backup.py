@@ -16,10 +16,10 @@ from kstore._native.system.byte_locks import (
     try_lock,
 )
 from kstore.cluster import tiered
-from kstore.embedded.backups import building, pins
-from kstore.embedded.backups import target as target_module
 from kstore.embedded.paths.memory_directory import discard, memory_directory
 from kstore.errors import CorruptIndexError, CorruptMetadataError
+from kstore.operations.backups import building, pins
+from kstore.operations.backups import target as target_module
 from tests.embedded.host_program import Lines
 from tests.embedded.logs import fill, first_segment, flip, offsets, open_log, wait_for
 from tests.embedded.queues.jobs import drain

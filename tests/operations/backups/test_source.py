@@ -6,10 +6,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import kstore
-from kstore.embedded.backups import source
 from kstore.log.cleaner import cleaner
 from kstore.log.cleaner.cleaning.rewrite import Rewrite
 from kstore.log.cleaner.steps import WAIT
+from kstore.operations.backups import source
 from kstore.server.backends.standalone import backend
 from tests.embedded.logs import fill, offsets, open_log, wait_for
 from tests.embedded.queues.jobs import drain

@@ -13,12 +13,12 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewPartitions
 
 import kstore
-from kstore.embedded.forwarding import pace
-from kstore.embedded.forwarding.origin import Portion
-from kstore.embedded.forwarding.position import MAX_LANDMARKS, Landmark, Position, parse_position
 from kstore.embedded.reading.cursor_file import Place
 from kstore.log.dirs.meta_properties import MetaProperties, write_meta_properties
 from kstore.log.log_id import read_log_id
+from kstore.operations.forwarding import pace
+from kstore.operations.forwarding.origin import Portion
+from kstore.operations.forwarding.position import MAX_LANDMARKS, Landmark, Position, parse_position
 from tests.embedded.logs import fill, open_log, wait_for
 
 extended = pytest.mark.extended

@@ -17,11 +17,6 @@ from kstore._native.batches.builder import control_batch
 from kstore._native.checksum import crc32c
 from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.index import OffsetIndex, TimeIndex
-from kstore.embedded.verifying.findings import BufferedFindings, Findings
-from kstore.embedded.verifying.partition_check import PartitionCheck, check_partition
-from kstore.embedded.verifying.progress import SilentProgress
-from kstore.embedded.verifying.segment_check import Situation
-from kstore.embedded.verifying.verify import check_directories
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
 from kstore.log.file_table import HIGH_WATERMARK_CHECKPOINT, RECOVERY_POINT_CHECKPOINT
@@ -29,6 +24,11 @@ from kstore.log.partition.append import COORDINATOR
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.end_verdict import Writer
 from kstore.model import TopicPartition
+from kstore.operations.verifying.findings import BufferedFindings, Findings
+from kstore.operations.verifying.partition_check import PartitionCheck, check_partition
+from kstore.operations.verifying.progress import SilentProgress
+from kstore.operations.verifying.segment_check import Situation
+from kstore.operations.verifying.verify import check_directories
 from tests.cli.run import Kstore
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore

@@ -20,6 +20,12 @@ def test_intact_single_log_and_its_backup_have_no_findings(tmp_path, shared, cou
     assert kstore.verify(tmp_path / "events") == kstore.verify(tmp_path / "backup") == kstore.verify(log.path) == []
 
 
+@pytest.fixture
+def writer(tmp_path):
+    with open_log(tmp_path / "events") as log:
+        yield log
+
+
 @pytest.mark.parametrize("is_open", [False, True])
 def test_finding_names_the_damaged_batch(tmp_path, writer, is_open):
     fill(writer, 30)

@@ -7,9 +7,9 @@ from contextlib import closing
 import pytest
 import uvloop
 
-from kstore._native.codec.client_connection import Requester
 from kstore.cli.clients.pool import Pool
 from kstore.client.broker_client import BrokerClient
+from kstore.client.connection_core import Requester
 from kstore.clock import ManualClock
 from kstore.cluster.image import BrokerEndpoint
 from kstore.errors import BrokerUnreachableError, SaslAuthenticationError

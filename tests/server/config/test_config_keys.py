@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import pytest
 
-from kstore.config_def import ConfigKey
+from kstore.common.config_def import ConfigKey
 from kstore.log.topic_keys import BROKER_SYNONYMS, TOPIC_KEYS
 from kstore.server.config.broker_keys import REASONS, SECTIONS
 from kstore.server.config.config_keys import OWN_DEFAULTS, broker_key, broker_key_names, closest_key

@@ -12,13 +12,13 @@ from enum import IntEnum
 from functools import partial
 from typing import Any, cast
 
-from kstore._native.network.connection import PENDING, Connection, Request
-from kstore._native.network.memory_budget import MemoryBudget
-from kstore._native.network.tls_stream import SCRATCH_BYTES, TlsStream
-from kstore._native.network.turn_scheduler import TurnScheduler
 from kstore._native.storage.file_records import FileRecords, FileSlice
 from kstore.protocol import api_keys  # noqa: F401 - tells the header decoder which requests are flexible
 from kstore.security.libssl import addresses_of
+from kstore.server.connections.connection import PENDING, Connection, Request
+from kstore.server.connections.memory_budget import MemoryBudget
+from kstore.server.connections.tls_stream import SCRATCH_BYTES, TlsStream
+from kstore.server.connections.turn_scheduler import TurnScheduler
 
 NOISE = random.Random(0).randbytes(1_300_000)
 # Sizes around the limits of a connection: its first buffer, a TLS record, joined responses, reading ahead, its queue.

@@ -15,13 +15,13 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, cast
 
-from kstore._native.network.connection import PENDING, Connection, Request
-from kstore._native.network.memory_budget import MemoryBudget
-from kstore._native.network.poller import Poller
-from kstore._native.network.turn_scheduler import TurnScheduler
 from kstore._native.storage.file_records import FileRecords
 from kstore.protocol.api_keys import Api
-from tests._native.network.conversation import MAX_STEPS, NOISE, Client, ColdSlice, Loop, random_size, shake_hands
+from kstore.server.connections.connection import PENDING, Connection, Request
+from kstore.server.connections.memory_budget import MemoryBudget
+from kstore.server.connections.poller import Poller
+from kstore.server.connections.turn_scheduler import TurnScheduler
+from tests.server.connections.conversation import MAX_STEPS, NOISE, Client, ColdSlice, Loop, random_size, shake_hands
 
 Step = Callable[[], object]
 TlsContexts = tuple[ssl.SSLContext, ssl.SSLContext]

@@ -10,10 +10,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from kstore._native.network.connection import OUT_OF_MEMORY, PENDING, Connection
-from kstore._native.network.memory_budget import MemoryBudget
-from kstore._native.network.turn_scheduler import TurnScheduler
 from kstore.protocol import api_keys  # noqa: F401 - tells the header decoder which requests are flexible
+from kstore.server.connections.connection import OUT_OF_MEMORY, PENDING, Connection
+from kstore.server.connections.memory_budget import MemoryBudget
+from kstore.server.connections.turn_scheduler import TurnScheduler
 
 
 def untimed_scheduler(loop, end_turn):

@@ -18,10 +18,10 @@ import pytest
 
 from kstore._native.storage.file_records import FileRecords
 from kstore._native.system import calls
-from tests._native.network.conversation import NOISE, Client, Conversation, shake_hands
-from tests._native.network.shared_loop import SharedLoop
 from tests.judge.secured_listeners import Pki
 from tests.marks import amount
+from tests.server.connections.conversation import NOISE, Client, Conversation, shake_hands
+from tests.server.connections.shared_loop import SharedLoop
 
 FUZZ_S = 60 * float(os.environ.get("KSTORE_FUZZ_MINUTES", "0"))
 ALL_STATES = {

@@ -2,8 +2,8 @@
 
 from types import SimpleNamespace
 
-from kstore._native.durations import Durations
-from kstore._native.network.loop_timer import LoopTimer
+from kstore.server.connections.loop_timer import LoopTimer
+from kstore.server.durations import Durations
 
 
 def test_timer_records_blocked_time_and_is_frequent_only_on_a_busy_loop() -> None:

@@ -7,11 +7,11 @@ from contextlib import suppress
 
 import pytest
 
-from kstore._native.network.peer_socket import PeerSocket
 from kstore.client.connection import ClientConnection
 from kstore.errors import InvalidRequestError
 from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
-from tests._native.network.test_poller import Polled
+from kstore.server.connections.peer_socket import PeerSocket
+from tests.server.connections.test_poller import Polled
 
 
 class Peer(Polled):

@@ -7,11 +7,11 @@ from collections import Counter
 
 import pytest
 
-from kstore._native.network.connection import Connection
-from kstore._native.network.memory_budget import MemoryBudget
-from kstore._native.network.poller import Poller
 from kstore.protocol import api_keys  # noqa: F401 - tells the header decoder which requests are flexible
-from tests._native.network.test_connection import answer, frame, untimed_scheduler
+from kstore.server.connections.connection import Connection
+from kstore.server.connections.memory_budget import MemoryBudget
+from kstore.server.connections.poller import Poller
+from tests.server.connections.test_connection import answer, frame, untimed_scheduler
 
 
 class Polled:

@@ -9,9 +9,9 @@ from contextlib import closing, suppress
 
 import pytest
 
-from kstore._native.network.tls_stream import SCRATCH_BYTES, TlsStream
 from kstore.security.libssl import addresses_of
 from kstore.security.tls import HANDSHAKE_ROUNDS, TlsConfig
+from kstore.server.connections.tls_stream import SCRATCH_BYTES, TlsStream
 from tests.judge.secured_listeners import Pki
 
 UPDATE_REQUESTED = 1

@@ -5,10 +5,10 @@ import socket
 
 import pytest
 
-from kstore._native.network.connection import PENDING, Connection
-from kstore._native.network.memory_budget import MemoryBudget
 from kstore.protocol import api_keys  # noqa: F401 - tells the header decoder which requests are flexible
-from tests._native.network.test_connection import answer, frame, untimed_scheduler
+from kstore.server.connections.connection import PENDING, Connection
+from kstore.server.connections.memory_budget import MemoryBudget
+from tests.server.connections.test_connection import answer, frame, untimed_scheduler
 
 WAITS, COMPLETES_OTHERS = 2, 1
 

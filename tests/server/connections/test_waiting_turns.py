@@ -5,10 +5,10 @@ import time
 
 import pytest
 
-from kstore._native.network.connection import PENDING
 from kstore.protocol.api_keys import Api
-from tests._native.network.test_connection import answer, frame
-from tests._native.network.test_poller import Polled, connect
+from kstore.server.connections.connection import PENDING
+from tests.server.connections.test_connection import answer, frame
+from tests.server.connections.test_poller import Polled, connect
 
 BUDGET_NS = 100_000
 EXPENSIVE_NS = 30 * BUDGET_NS

@@ -2,9 +2,9 @@
 
 import pytest
 
-from kstore._native.requests.coordinator_append import ALL_REPLICAS, TIMEOUT_MS, CoordinatorAppend
 from kstore.errors import NotLeaderOrFollowerError
 from kstore.model import TopicPartition
+from kstore.server.coordinators.coordinator_append import ALL_REPLICAS, TIMEOUT_MS, CoordinatorAppend
 from tests.fix_broker import batch
 from tests.server.handlers.test_produce import with_follower
 

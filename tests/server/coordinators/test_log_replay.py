@@ -5,12 +5,12 @@ from contextlib import suppress
 
 import pytest
 
-from kstore._native.groups.offsets import OffsetToCommit
-from kstore._native.partition_set import PartitionSet
 from kstore.coordinator.group.config import GroupConfig
+from kstore.coordinator.group.offsets_core import OffsetToCommit
 from kstore.coordinator.group.requests import CommitRequest
 from kstore.coordinator.group.shard import GroupShard
 from kstore.coordinator.transaction.metadata import LAST_EPOCH_OF_PRODUCERS, PREPARED
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.transaction.shard import TransactionShard
 from kstore.coordinator.writes import Marker, ProducerEpoch
 from kstore.errors import KafkaError, NotEnoughReplicasError

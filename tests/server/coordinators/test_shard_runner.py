@@ -7,8 +7,8 @@ import pytest
 
 from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.builder import BatchBuilder, control_batch
-from kstore._native.groups.offsets import OffsetAndMetadata
 from kstore.clock import ManualClock
+from kstore.coordinator.group.offsets_core import OffsetAndMetadata
 from kstore.errors import KafkaStorageError
 from kstore.model import GROUPS_TOPIC, TopicPartition
 from kstore.protocol.messages.create_topics import CreateTopicsRequest

@@ -2,10 +2,10 @@
 
 import pytest
 
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.protocol.messages.alter_configs import AlterConfigsRequest
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest
 from kstore.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server import alter_configs as config_changes
 from tests.fix_broker import batch
 

@@ -2,12 +2,12 @@
 
 import pytest
 
-from kstore._native.java_hash import partition_for
 from kstore.model import GROUPS_TOPIC
 from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest
 from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.server import time_slices
 from kstore.server.handlers.find_coordinator import KEYS_A_STEP
+from kstore.server.java_hash import partition_for
 
 NONE, NO_COORDINATOR, INVALID_REQUEST = 0, 15, 42
 GROUP, TRANSACTION = 0, 1

@@ -12,11 +12,6 @@ from unittest.mock import Mock
 import pytest
 
 from kstore._native.codec.produce_fetch import FINAL_EPOCH, NO_SESSION
-from kstore._native.network.connection import PENDING, Connection, Request
-from kstore._native.network.memory_budget import MemoryBudget
-from kstore._native.network.turn_scheduler import TurnScheduler
-from kstore._native.requests.fetch_session import FULL_CHECK_MS, NOT_COMPARED
-from kstore._native.requests.purgatory import FetchPurgatory
 from kstore.clock import ManualClock
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, ClusterImage
 from kstore.errors import TopicAuthorizationError
@@ -30,12 +25,17 @@ from kstore.replica.partition import Partition
 from kstore.replica.read_replica import RACK_AWARE_SELECTOR
 from kstore.server.access.authorizer import Authorizer
 from kstore.server.backends.in_cluster import ClusterBackend
+from kstore.server.connections.connection import PENDING, Connection, Request
+from kstore.server.connections.memory_budget import MemoryBudget
+from kstore.server.connections.turn_scheduler import TurnScheduler
 from kstore.server.handlers import fetch
 from kstore.server.quotas.client_quotas import ClientQuotas
 from kstore.server.topic_stats import Traffic
 from kstore.server.waiting.effects import Effects
 from kstore.server.waiting.fetch_session import EVICTION_MS, FetchSessionCache
+from kstore.server.waiting.fetch_session_core import FULL_CHECK_MS, NOT_COMPARED
 from kstore.server.waiting.purgatory import DeletePurgatory, ProducePurgatory
+from kstore.server.waiting.purgatory_core import FetchPurgatory
 from tests.fix_broker import batch
 
 VERSION = 17

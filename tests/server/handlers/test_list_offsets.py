@@ -5,9 +5,9 @@ import shutil
 import pytest
 
 from kstore._native.batches.builder import BatchBuilder
-from kstore._native.replica.leader import ReplicaState
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
+from kstore.replica.leader_core import ReplicaState
 from tests.fix_broker import batch
 from tests.golden.golden import golden
 

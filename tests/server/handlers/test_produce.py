@@ -14,7 +14,6 @@ from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.builder import finish_packed
 from kstore._native.checksum import crc32c
 from kstore._native.compression import compress_pieces
-from kstore._native.replica.leader import ReplicaState
 from kstore.clock import ManualClock
 from kstore.errors import KafkaStorageError
 from kstore.log.partition.flush_job import FlushJob
@@ -22,6 +21,7 @@ from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
 from kstore.protocol.messages.produce import ProduceRequest
+from kstore.replica.leader_core import ReplicaState
 from tests.fix_broker import UNFLUSHED, batch, fetch_request, frame, produce_request, records_in
 
 NONE, CORRUPT, UNKNOWN_TOPIC, TIMED_OUT, TOO_LARGE, TOO_LONG = 0, 2, 3, 7, 10, 18

@@ -7,12 +7,12 @@ import struct
 import pytest
 
 from kstore.cluster.metadata_log.metadata_log import MetadataLog
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import CoordinatorLoadInProgressError, KafkaStorageError
 from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kstore.protocol.messages.describe_cluster import DescribeClusterRequest
 from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
 from kstore.protocol.messages.offset_for_leader_epoch import OffsetForLeaderEpochRequest
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.apis import APIS
 from kstore.server.responses import new_producer_id
 from tests.fix_broker import batch, frame

@@ -6,8 +6,8 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.exposition import choose_encoder
 from prometheus_client.openmetrics import parser as openmetrics_parser
 
+from kstore.common.steps import finish
 from kstore.server.metrics.page import PART_BYTES, Series, labels_of, partition_labels, size_of_series, write_page
-from kstore.steps import finish
 
 VALUES = (0, -1, 999_999, 1_000_000, 1_234_567, 120 * 10**9, 2**53 - 1, 2**53 + 1, 2**63, 0.25, float("inf"), True)
 NAMES = ("plain", "", 'a "quote"', "a\\b", "two\nlines", "# EOF\n", "ünï")

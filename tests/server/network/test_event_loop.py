@@ -12,11 +12,11 @@ from contextvars import ContextVar
 
 import pytest
 
-from kstore._native.durations import Durations
-from kstore._native.network.loop_timer import LoopTimer
 from kstore.server.background_tasks import BEAT_MS, pause_ms
+from kstore.server.connections.loop_timer import LoopTimer
+from kstore.server.durations import Durations
 from kstore.server.network.event_loop import BrokerLoop
-from tests._native.network.test_poller import Polled
+from tests.server.connections.test_poller import Polled
 
 
 @pytest.fixture

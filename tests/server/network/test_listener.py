@@ -9,8 +9,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from kstore._native.network.connection import Connection
 from kstore.protocol.messages.metadata import MetadataRequest
+from kstore.server.connections.connection import Connection
 from kstore.server.network import listener
 from tests.fix_broker import batch, fetch_request, frame, produce_request
 

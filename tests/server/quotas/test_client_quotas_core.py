@@ -2,8 +2,8 @@
 
 import pytest
 
-from kstore._native.requests.quotas import KEPT_MS, MAX_CLIENT_ID_LENGTH, MAX_COUNTERS, ByteQuotas
 from kstore.clock import ManualClock
+from kstore.server.quotas.client_quotas_core import KEPT_MS, MAX_CLIENT_ID_LENGTH, MAX_COUNTERS, ByteQuotas
 
 ADA = "User:ada"
 # The entities that apply to ada with the client id "app", strongest first, each with the key of its counter.

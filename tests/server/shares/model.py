@@ -12,13 +12,11 @@ from random import Random
 from types import SimpleNamespace as Fake
 from typing import NamedTuple
 
-from kstore._native.network.connection import PENDING
-from kstore._native.requests.purgatory import FetchPurgatory
 from kstore.cluster.image import GROUP_RESOURCE, TOPIC_RESOURCE, ClusterImage, TopicImage
 from kstore.coordinator.share_state.shard import StateConfig, StateShard
 from kstore.coordinator.share_state.state import ShareKey, ShareState
-from kstore.error_names import error_name
 from kstore.errors import BrokerUnreachableError, NotCoordinatorError, RequestTimedOutError
+from kstore.errors.names import error_name
 from kstore.log.config import LogConfig
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
@@ -26,9 +24,11 @@ from kstore.protocol.messages import schema
 from kstore.replica.partition import Partition
 from kstore.server.config.properties_file import Property
 from kstore.server.config.server_config import ServerConfig
+from kstore.server.connections.connection import PENDING
 from kstore.server.handlers import share_acknowledge, share_fetch
 from kstore.server.shares.sessions import Sessions
 from kstore.server.shares.state_client import StateClient
+from kstore.server.waiting.purgatory_core import FetchPurgatory
 from tests.fix_broker import batch, records_in
 from tests.server.access.requests import build
 from tests.server.shares.share_clients import ACCEPT, REJECT, RELEASE, RENEW

@@ -2,7 +2,7 @@
 
 from itertools import count
 
-from kstore.error_names import error_name
+from kstore.errors.names import error_name
 from tests.fix_broker import LIKE_KAFKA, Client, batch, records_in
 from tests.judge.java import wait_until
 from tests.server.access.requests import ask, build

@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from kstore.coordinator.share_state.state import ShareKey
-from kstore.error_names import error_name
+from kstore.errors.names import error_name
 from tests.judge.home import KAFKA_4
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kraft import Quorum

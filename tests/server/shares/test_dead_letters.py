@@ -6,10 +6,10 @@ import pytest
 from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.record import Record
 from kstore._native.compression_types import GZIP, NONE, ZSTD
-from kstore._native.queues.deliveries import ARCHIVING, REJECT, Change
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
 from kstore.errors import InvalidConfigError, LeaderNotAvailableError
 from kstore.log.config import LogConfig
+from kstore.log.queues.deliveries import ARCHIVING, REJECT, Change
 from kstore.model import TopicPartition
 from kstore.server.shares.dead_letters import TOPIC_CONFIGS, check_topic
 from kstore.server.shares.letter_batches import NO_HEADERS, OMISSION, TOO_LARGE, Letter, Original, fitting_batches

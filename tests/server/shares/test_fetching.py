@@ -9,7 +9,7 @@ from confluent_kafka import Producer
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore.clock import ManualClock
-from kstore.error_names import error_name
+from kstore.errors.names import error_name
 from kstore.server import time_slices
 from kstore.server.metrics.share_metrics import share_metrics
 from kstore.server.shares import state_client

@@ -3,10 +3,10 @@
 import pytest
 from confluent_kafka import Producer
 
-from kstore._native.queues.deliveries import AVAILABLE
 from kstore.clock import ManualClock
+from kstore.common.steps import finish
+from kstore.log.queues.deliveries import AVAILABLE
 from kstore.server.responses.problems import find_problems
-from kstore.steps import finish
 from tests.cli.run import Kstore
 from tests.server.access.requests import ask
 from tests.server.shares.share_clients import ACCEPT, GROUP_RESOURCE, REJECT, RELEASE, SMALL, letters, wait

@@ -1,6 +1,6 @@
 """One marker for many partitions of this broker, each with its own outcome."""
 
-from kstore._native.partition_set import PartitionSet
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.writes import Marker, ProducerEpoch
 from kstore.errors import NONE, InvalidProducerEpochError, NotLeaderOrFollowerError, UnknownTopicOrPartitionError
 from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest

@@ -4,8 +4,8 @@ import asyncio
 from types import SimpleNamespace
 from typing import Any
 
-from kstore._native.partition_set import PartitionSet
 from kstore.clock import ManualClock
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.transaction.transaction import Markers
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import BrokerUnreachableError, NotLeaderOrFollowerError

@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 from kstore._native.compression_types import GZIP
-from kstore._native.partition_set import PartitionSet
+from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.writes import Marker
 from kstore.errors import TransactionAbortableError
 from kstore.protocol.messages.end_txn import EndTxnRequest

@@ -6,12 +6,12 @@ import threading
 import pytest
 
 from kstore._native.log.flush import Scope
-from kstore._native.requests.coordinator_append import CoordinatorAppend
 from kstore.errors import DiskWaitError
 from kstore.log.config import LogConfig
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
+from kstore.server.coordinators.coordinator_append import CoordinatorAppend
 from tests.fix_broker import batch, produce_request
 from tests.fix_cold import evict, evict_file, nothing_read_by_this_thread
 from tests.log import build

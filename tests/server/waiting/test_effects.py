@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from kstore._native.replica.leader import HighWatermarkAdvanced
-from kstore._native.requests.purgatory import FetchPurgatory
 from kstore.model import TopicPartition
+from kstore.replica.leader_core import HighWatermarkAdvanced
 from kstore.server.waiting.effects import Effects
 from kstore.server.waiting.purgatory import DelayedRequest, DeletePurgatory, ProducePurgatory
+from kstore.server.waiting.purgatory_core import FetchPurgatory
 
 KEY = TopicPartition("orders", 0)
 

@@ -1,7 +1,6 @@
 import pytest
 
 from kstore._native.codec.produce_fetch import FINAL_EPOCH, INITIAL_EPOCH, NO_SESSION, decode_fetch
-from kstore._native.requests.fetch_session import FULL_CHECK_MS, MAX_INT32, next_epoch
 from kstore.errors import (
     FetchSessionIdNotFoundError,
     FetchSessionTopicIdError,
@@ -10,6 +9,7 @@ from kstore.errors import (
 from kstore.protocol.messages.fetch import FetchRequest
 from kstore.server.waiting import fetch_session
 from kstore.server.waiting.fetch_session import EVICTION_MS, FOLLOWER_SESSION_TIMEOUT_MS, FetchSessionCache
+from kstore.server.waiting.fetch_session_core import FULL_CHECK_MS, MAX_INT32, next_epoch
 from tests.fix_broker import fetch_request
 
 ID = b"t" * 16

@@ -146,7 +146,7 @@ def test_fast_flushes_share_a_thread_that_starts_their_writes_first(
         started.append(len(files))
         start_writeback([*files, object()])
 
-    monkeypatch.setattr("kstore._native.requests.flusher.start_writeback", count_and_start)
+    monkeypatch.setattr("kstore.server.waiting.flusher_core.start_writeback", count_and_start)
     broker.call(lambda app: setattr(app.context.flusher, "_flush_ns", 1))
     response = client.ask(produce_request({("t", index): batch(b"x") for index in range(4)}), 9)
     assert [each.error_code for each in response.responses[0].partition_responses] == [0] * 4

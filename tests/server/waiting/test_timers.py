@@ -2,7 +2,7 @@
 
 import pytest
 
-from kstore._native.requests.purgatory import Timers
+from kstore.server.waiting.purgatory_core import Timers
 
 
 class Loop:

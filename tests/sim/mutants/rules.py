@@ -13,7 +13,7 @@ MUTANTS = (
     Mutant(
         "truncate-on-fetch/1",
         "a follower does not reconcile its log before it fetches on",
-        "_native.replica.fetcher:update_request",
+        "replica.fetcher_core:update_request",
         "last_fetched_epoch = log.leader_epoch_cache.latest_epoch",
         "last_fetched_epoch = -1",
     ),
@@ -60,21 +60,21 @@ MUTANTS = (
     Mutant(
         "divergence-check/1",
         "a reader in an epoch that the leader never had does not diverge",
-        "_native.replica.partition:PartitionCore.diverging_epoch",
+        "replica.partition_core:PartitionCore.diverging_epoch",
         "if end.epoch < last_fetched_epoch or end.end_offset < fetch_offset:",
         "if end.end_offset < fetch_offset:",
     ),
     Mutant(
         "divergence-check/2",
         "a reader beyond its epoch's end does not diverge",
-        "_native.replica.partition:PartitionCore.diverging_epoch",
+        "replica.partition_core:PartitionCore.diverging_epoch",
         "if end.epoch < last_fetched_epoch or end.end_offset < fetch_offset:",
         "if end.epoch < last_fetched_epoch:",
     ),
     Mutant(
         "divergence-check/3",
         "a fetch that diverges counts as one that has caught up",
-        "_native.requests.fetch:Fetch.read_partition",
+        "server.handlers.fetch_core:Fetch.read_partition",
         "    if diverging is not None:\n",
         "    if diverging is not None:\n        self.on_accepted(partition, wanted)\n",
         ("tests/server/handlers/test_fetch.py",),
@@ -140,7 +140,7 @@ MUTANTS = (
     Mutant(
         "no-later-epoch/2",
         "an answer counts though the partition is in another epoch by now",
-        "_native.replica.fetcher:FetcherCore.on_partition",
+        "replica.fetcher_core:FetcherCore.on_partition",
         "if state.offset != state.requested.offset or partition.leader_epoch != state.leader_epoch:",
         "if False:",
         ("tests/replica/test_replication.py",),
@@ -156,21 +156,21 @@ MUTANTS = (
     Mutant(
         "epoch-fencing/1",
         "a request in an older epoch is served",
-        "_native.replica.partition:PartitionCore.check_epoch",
+        "replica.partition_core:PartitionCore.check_epoch",
         "if current_leader_epoch not in (-1, self.leader_epoch):",
         "if current_leader_epoch > self.leader_epoch:",
     ),
     Mutant(
         "epoch-fencing/2",
         "a request in a newer epoch is served",
-        "_native.replica.partition:PartitionCore.check_epoch",
+        "replica.partition_core:PartitionCore.check_epoch",
         "if current_leader_epoch not in (-1, self.leader_epoch):",
         "if -1 < current_leader_epoch < self.leader_epoch:",
     ),
     Mutant(
         "watermark-moves-forward/1",
         "a leader's high watermark goes back",
-        "_native.replica.leader:LeaderCore.raise_high_watermark",
+        "replica.leader_core:LeaderCore.raise_high_watermark",
         "if end <= self.log.high_watermark:",
         "if end < self.log.high_watermark and (self.is_standalone or self.has_min_isr()):\n"
         "        self.log.update_high_watermark(end)\n"
@@ -201,7 +201,7 @@ MUTANTS = (
     Mutant(
         "new-leader-watermark/3",
         "a new leader tells its old high watermark as the end",
-        "_native.replica.partition:PartitionCore.is_end_known",
+        "replica.partition_core:PartitionCore.is_end_known",
         "return self.leader is None or",
         "return True or",
         ("tests/replica", "tests/server/handlers/test_list_offsets.py"),
@@ -209,7 +209,7 @@ MUTANTS = (
     Mutant(
         "maximal-isr/1",
         "the high watermark does not wait for a replica that is about to join",
-        "_native.replica.leader:LeaderCore.raise_high_watermark",
+        "replica.leader_core:LeaderCore.raise_high_watermark",
         "if state.end_offset < end and (state.is_in_maximal_isr or self.is_about_to_join(state)):",
         "if state.end_offset < end and state.is_in_maximal_isr:",
         ("tests/replica/test_replication.py",),
@@ -217,7 +217,7 @@ MUTANTS = (
     Mutant(
         "min-isr-commit",
         "the high watermark advances below min.insync.replicas",
-        "_native.replica.leader:LeaderCore.raise_high_watermark",
+        "replica.leader_core:LeaderCore.raise_high_watermark",
         "if self.follower_states and not self.is_standalone and not LeaderCore.has_min_isr(self):",
         "if False:",
     ),
@@ -231,14 +231,14 @@ MUTANTS = (
     Mutant(
         "fetch-counts-once/1",
         "a follower holds what was sent to it",
-        "_native.replica.leader:LeaderCore.on_follower_fetch",
+        "replica.leader_core:LeaderCore.on_follower_fetch",
         "cdef bint has_moved =",
         "offset = leader_end\n    cdef bint has_moved =",
     ),
     Mutant(
         "fetch-counts-once/2",
         "the second look at a fetch counts as another fetch",
-        "_native.requests.fetch:Fetch.read",
+        "server.handlers.fetch_core:Fetch.read",
         "self.is_first_read = False",
         "pass",
         ("tests/server/handlers/test_fetch.py", "tests/server/handlers/test_follower_fetch.py"),
@@ -334,7 +334,7 @@ MUTANTS = (
     Mutant(
         "broker-epoch/2",
         "a leader serves fetches of an earlier life of its follower",
-        "_native.replica.leader:LeaderCore.check_replica",
+        "replica.leader_core:LeaderCore.check_replica",
         "if 0 <= broker_epoch < state.broker_epoch:",
         "if False:",
         ("tests/replica",),
@@ -435,7 +435,7 @@ MUTANTS = (
     Mutant(
         "acks-all/1",
         "acks=all is taken with too few in sync",
-        "_native.replica.leader:LeaderCore.check_acks",
+        "replica.leader_core:LeaderCore.check_acks",
         "if required_acks == -1 and not LeaderCore.has_min_isr(self):",
         "if False:",
         ("tests/replica",),
@@ -443,14 +443,14 @@ MUTANTS = (
     Mutant(
         "acks-all/2",
         "acks=all is answered before the high watermark has come",
-        "_native.requests.produce:ProduceCore.finish",
+        "server.handlers.produce_core:ProduceCore.finish",
         "if self.payload.acks == -1 and log.high_watermark <= append.last_offset:",
         "if False:",
     ),
     Mutant(
         "acks-all/3",
         "acks=all is answered by the high watermark of a later epoch",
-        "_native.replica.partition:PartitionCore.has_committed",
+        "replica.partition_core:PartitionCore.has_committed",
         "if self.leader is not None and self.leader.since_epoch == since_epoch:",
         "if self.leader is not None:",
         ("tests/server/handlers/test_produce.py",),
@@ -458,7 +458,7 @@ MUTANTS = (
     Mutant(
         "acks-all/4",
         "acks=all is answered when the first of its partitions is committed",
-        "_native.requests.produce:ProduceCore.is_satisfied",
+        "server.handlers.produce_core:ProduceCore.is_satisfied",
         "return not self.watch_next()",
         "return True",
         ("tests/server/handlers/test_produce.py",),
@@ -466,7 +466,7 @@ MUTANTS = (
     Mutant(
         "producer-state",
         "a new leader takes a producer's later batches before its first",
-        "_native.replica.leader:LeaderCore.previous_leader_may_hold_batches",
+        "replica.leader_core:LeaderCore.previous_leader_may_hold_batches",
         "return self.last_activity_ms - self.elected_monotonic_ms < hold_ms",
         "return False",
         ("tests/replica/test_partition.py",),
@@ -573,7 +573,7 @@ MUTANTS = (
     Mutant(
         "session-expiry/4",
         "acks=1 is taken after the session is over",
-        "_native.requests.produce:ProduceHandler.has_lost_session",
+        "server.handlers.produce_core:ProduceHandler.has_lost_session",
         "return acks != -1 and not self.context.backend.may_lead",
         "return False",
         ("tests/server/backends/zookeeper/test_cluster_member.py",),
@@ -610,7 +610,7 @@ MUTANTS = (
     Mutant(
         "transaction-decision/1",
         "markers are written before the decision is replicated",
-        "_native.requests.coordinator_append:OwnAppend.is_committed",
+        "server.coordinators.coordinator_append:OwnAppend.is_committed",
         "return self.acks != all_replicas or self.partition.log.high_watermark >= self.end_offset",
         "return True",
         ("tests/server/transactions",),

@@ -25,7 +25,7 @@ cdef const char *append(int size):
 COMPLETES_EARLY = Mutant(
     "acks-all/5",
     "a waiting request is completed by any move of the high watermark",
-    "_native.requests.purgatory:OffsetWatch.on_change",
+    "server.waiting.purgatory_core:OffsetWatch.on_change",
     "offset >= self.end_offset",
     "True",
     ("tests/server/waiting/test_purgatory.py",),

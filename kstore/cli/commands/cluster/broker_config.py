@@ -11,8 +11,8 @@ from kstore.cli.clients.options import add_connection, key_values
 from kstore.cli.terminal.arguments import Commands, add_command, add_json, integer
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import Column, brokers_text, print_json, print_table, warn
+from kstore.common.units import without_units
 from kstore.model import JsonObject
-from kstore.units import without_units
 
 if TYPE_CHECKING:
     from kstore.cli.clients.survey import Survey

@@ -9,8 +9,8 @@ from kstore.cli.clients.options import add_connection
 from kstore.cli.terminal.arguments import Commands, add_command, add_json
 from kstore.cli.terminal.errors import FAILED
 from kstore.cli.terminal.output import Column, brokers_text, print_table, warn
+from kstore.common.units import size_text
 from kstore.model import JsonObject
-from kstore.units import size_text
 
 if TYPE_CHECKING:
     from kstore.cli.inspection.disks import Disks

@@ -9,7 +9,7 @@ from kstore.cli.clients.options import add_connection
 from kstore.cli.terminal.arguments import Commands, add_command, integer
 from kstore.cli.terminal.errors import UsageError, reporting
 from kstore.cli.terminal.store_options import add_store_options, refuse_unused_store_options
-from kstore.local_path import local_path
+from kstore.common.local_path import local_path
 
 EXPORT_EXAMPLES = """
 kstore cluster export saved/ --records _schemas

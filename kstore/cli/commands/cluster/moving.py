@@ -30,9 +30,9 @@ from kstore.cli.moves.waiting import Deadline, wait_for_moves
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import Column, brokers_text, count_text, one_line, print_table, some_of, warn
 from kstore.cli.terminal.places import Key
+from kstore.common.units import size_text
 from kstore.model import JsonObject
 from kstore.protocol.problem_kinds import ProblemKind
-from kstore.units import size_text
 
 COLUMNS = (*PLAN_COLUMNS, Column("TO COPY", "bytes", right=True, text=size_text))
 # A topic that is created meanwhile needs another round. Only another command that works against this one needs many.

@@ -6,8 +6,8 @@ from itertools import groupby
 from typing import TYPE_CHECKING
 
 from kstore.cli.terminal.output import brokers_text, heading, one_line
+from kstore.common.times import timestamp_text
 from kstore.model import JsonObject
-from kstore.times import timestamp_text
 
 if TYPE_CHECKING:
     from kstore.cli.inspection.problems import Problems

@@ -22,7 +22,7 @@ from kstore.cli.inspection.health import (
 from kstore.cli.terminal.arguments import Commands, add_command, add_json
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import Column, age_text, count_text, heading, one_line, print_json, print_table, warn
-from kstore.units import size_text
+from kstore.common.units import size_text
 
 if TYPE_CHECKING:
     from kstore.cli.inspection.monitor import Figures

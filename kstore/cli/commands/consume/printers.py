@@ -14,8 +14,8 @@ from kstore.cli.values.decoder import PARTS, Content
 from kstore.cli.values.json_lines import json_line
 from kstore.cli.values.options import Decoding, should_decode
 from kstore.cli.values.texts import TIMESTAMP_TYPES, bytes_text, text_text
+from kstore.common.times import timestamp_text
 from kstore.model import JsonObject
-from kstore.times import timestamp_text
 
 if TYPE_CHECKING:
     from confluent_kafka import Message

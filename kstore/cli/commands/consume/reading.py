@@ -24,8 +24,8 @@ from kstore.cli.values.decoder import TEXT, Decoder
 from kstore.cli.values.filters import RecordFilter
 from kstore.cli.values.json_records import SECONDS
 from kstore.cli.values.options import Decoding, should_decode
+from kstore.common.times import timestamp_text
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, LONG_MAX
-from kstore.times import timestamp_text
 
 if TYPE_CHECKING:
     from confluent_kafka import Consumer, Message, TopicPartition

@@ -6,9 +6,9 @@ from kstore.cli.commands.log.rows import BATCH_TITLE
 from kstore.cli.terminal.output import warn
 from kstore.client.stores.archive_files import ArchiveFiles
 from kstore.embedded.archives.walking import Walk, is_still_listed, walk_objects
-from kstore.embedded.verifying.files import OTHER, SEGMENT, LogFile
 from kstore.log.segment.batch_walk import Damage
 from kstore.model import TopicPartition
+from kstore.operations.verifying.files import OTHER, SEGMENT, LogFile
 from kstore.remote.envelope import DamagedArchiveError
 from kstore.remote.names import MANIFEST
 from kstore.remote.rows import GIVEN_UP, Row

@@ -10,14 +10,14 @@ from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import Column, count_text, print_json, print_table
 from kstore.cli.terminal.progress import Progress
 from kstore.cli.terminal.store_options import refuse_unused_store_options
-from kstore.embedded.backups.backup import backup
-from kstore.embedded.backups.building import OnProgress
+from kstore.common.times import timestamp_text
+from kstore.common.units import size_text
 from kstore.embedded.paths.home import is_store_address
 from kstore.errors import KstoreError
 from kstore.log.file_table import ADOPT_FILE
+from kstore.operations.backups.backup import backup
+from kstore.operations.backups.building import OnProgress
 from kstore.server.descriptors import raise_descriptor_limit
-from kstore.times import timestamp_text
-from kstore.units import size_text
 
 COLUMNS = (
     Column("POINT", "point", right=True),
@@ -81,7 +81,7 @@ def back_up(options: argparse.Namespace) -> None:
 
 
 def restore_point(options: argparse.Namespace) -> None:
-    from kstore.embedded.backups.points.restore import restore
+    from kstore.operations.backups.points.restore import restore
 
     refuse_unused_store_options(options, options.url)
     with _working("restoring", options.directory, is_shown=True) as show:
@@ -98,8 +98,8 @@ def restore_point(options: argparse.Namespace) -> None:
 
 
 def show_points(options: argparse.Namespace) -> None:
-    from kstore.embedded.backups.points.health import check_newest, list_points
-    from kstore.embedded.backups.points.history import History
+    from kstore.operations.backups.points.health import check_newest, list_points
+    from kstore.operations.backups.points.history import History
 
     refuse_unused_store_options(options, options.url)
     with _working("", options.url, is_shown=False):

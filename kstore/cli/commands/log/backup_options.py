@@ -6,8 +6,8 @@ import re
 from kstore.cli.terminal.arguments import Commands, add_command, add_json
 from kstore.cli.terminal.places import parse_offset
 from kstore.cli.terminal.store_options import add_store_options
-from kstore.local_path import local_path
-from kstore.units import duration_ms_of
+from kstore.common.local_path import local_path
+from kstore.common.units import duration_ms_of
 
 STORES = ("s3://", "file://")
 MAX_DURATION_MS = 100 * 365 * 86_400_000

@@ -12,8 +12,8 @@ from kstore.cli.terminal.errors import FAILED, UsageError, reporting
 from kstore.cli.terminal.places import parse_offset
 from kstore.cli.terminal.store_options import add_store_options, refuse_unused_store_options
 from kstore.cli.values.options import add_decoding
+from kstore.common.local_path import local_path
 from kstore.errors import KstoreError
-from kstore.local_path import local_path
 from kstore.model import LONG_MAX
 
 if TYPE_CHECKING:
@@ -419,7 +419,7 @@ def run_verify(options: argparse.Namespace) -> int:
         if (archives := archives_of(options, options.paths)) is None:
             findings = verify(options.paths, as_json=options.json, quiet=options.quiet)
         else:
-            from kstore.embedded.verifying.archive_check import check_archives
+            from kstore.operations.verifying.archive_check import check_archives
 
             with reporting("reading", UsageError):
                 check = partial(check_archives, archives.partitions())

@@ -29,7 +29,17 @@ from kstore.cli.commands.log.rows import (
 from kstore.cli.commands.log.small_files import ROWS
 from kstore.cli.terminal.output import encode_json, heading, warn
 from kstore.cli.values.internal_topics import decode, decode_if_secret, decoder_of
-from kstore.embedded.verifying.files import (
+from kstore.common.times import timestamp_text
+from kstore.common.units import size_text
+from kstore.errors import KafkaError, KstoreError
+from kstore.log.checks.entries import OFFSET_ENTRY, index_entries
+from kstore.log.journal.readers import unreplayed, unreplayed_partition
+from kstore.log.segment.batch_walk import ZEROS, Damage, OldMessage, walk
+from kstore.log.segment.gap_verdict import Gap, gap_warning, judge_stored_gap
+from kstore.log.storage.directory import DELETED_SUFFIX, LOG_SUFFIX, offset_of
+from kstore.log.stored_end import End, find_end, has_log_dir_files, hide_unused_bytes, loss_of_all_segments, writer_of
+from kstore.model import LONG_MAX, METADATA_TOPIC, JsonObject
+from kstore.operations.verifying.files import (
     KRAFT_SNAPSHOT,
     OFFSET_INDEX,
     SEGMENT,
@@ -39,16 +49,6 @@ from kstore.embedded.verifying.files import (
     directory_names,
     is_partition_dir,
 )
-from kstore.errors import KafkaError, KstoreError
-from kstore.log.checks.entries import OFFSET_ENTRY, index_entries
-from kstore.log.journal.readers import unreplayed, unreplayed_partition
-from kstore.log.segment.batch_walk import ZEROS, Damage, OldMessage, walk
-from kstore.log.segment.gap_verdict import Gap, gap_warning, judge_stored_gap
-from kstore.log.storage.directory import DELETED_SUFFIX, LOG_SUFFIX, offset_of
-from kstore.log.stored_end import End, find_end, has_log_dir_files, hide_unused_bytes, loss_of_all_segments, writer_of
-from kstore.model import LONG_MAX, METADATA_TOPIC, JsonObject
-from kstore.times import timestamp_text
-from kstore.units import size_text
 
 BATCH_FILES = (SEGMENT, KRAFT_SNAPSHOT)
 

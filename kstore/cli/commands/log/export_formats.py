@@ -19,9 +19,9 @@ from kstore.cli.values.json_lines import (
     export_line,
     header_rows,
 )
+from kstore.common.times import timestamp_text
 from kstore.embedded.reading.views.scan import Scan
 from kstore.model import JsonObject
-from kstore.times import timestamp_text
 
 if TYPE_CHECKING:
     import pyarrow as pa

@@ -4,7 +4,8 @@ import os
 from collections.abc import Iterator
 
 from kstore.cli.terminal.errors import UsageError
-from kstore.embedded.verifying.files import (
+from kstore.log.storage.directory import parse_partition_dir_name
+from kstore.operations.verifying.files import (
     LogFile,
     describe_file,
     directory_names,
@@ -13,7 +14,6 @@ from kstore.embedded.verifying.files import (
     is_partition_dir,
     partition_files,
 )
-from kstore.log.storage.directory import parse_partition_dir_name
 
 
 def find_files(path: str) -> Iterator[LogFile]:

@@ -5,12 +5,12 @@ from collections.abc import Iterator
 from enum import Enum, auto
 from functools import partial
 
-from kstore._native.queues.deliveries import AVAILABLE, Change
-from kstore._native.queues.workers import Worker
 from kstore._native.system_clock import SystemClock
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.output import Column, Row, count_text, one_line, print_table, warn
 from kstore.cli.terminal.progress import duration_text
+from kstore.common.times import timestamp_text
+from kstore.common.units import size_text
 from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.queues.counting import Counter, State, offsets_of, state_of
 from kstore.embedded.queues.error_file import ErrorFile
@@ -25,14 +25,14 @@ from kstore.embedded.queues.finished import (
 )
 from kstore.embedded.queues.settings import MAX_UNFINISHED
 from kstore.embedded.queues.stored_queue import StoredQueue, read_queue
+from kstore.embedded.queues.workers import Worker
 from kstore.embedded.reading.isolation import READ_COMMITTED
 from kstore.embedded.reading.places import readable_at
 from kstore.embedded.readonly.log import ReadonlyLog, open_readonly
 from kstore.errors import KstoreError
 from kstore.log.dirs.contents import partitions_in
+from kstore.log.queues.deliveries import AVAILABLE, Change
 from kstore.log.storage.reader_files import QUEUE_MAGIC
-from kstore.times import timestamp_text
-from kstore.units import size_text
 
 
 class View(Enum):

@@ -10,7 +10,7 @@ from kstore.cli.repair.stored import StoredLog, root_of, stored_logs
 from kstore.cli.terminal.errors import FAILED, UsageError
 from kstore.cli.terminal.output import count_text
 from kstore.cli.terminal.progress import Progress
-from kstore.embedded.verifying.verify import check_path, log_bytes
+from kstore.common.units import size_text
 from kstore.errors import ConfigError, DirectoryInUseError
 from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.dirs.journal_replays import replay_journals
@@ -20,7 +20,7 @@ from kstore.log.storage.directory import SWAP_SUFFIX
 from kstore.log.storage.log_dir import LogDir
 from kstore.log.stored_end import has_log_dir_files
 from kstore.model import METADATA_TOPIC
-from kstore.units import size_text
+from kstore.operations.verifying.verify import check_path, log_bytes
 
 METADATA_LOG = f"{METADATA_TOPIC}-0"
 REMEDY = "try --from, restore the whole partition, or use --give-up without --from"

@@ -11,9 +11,9 @@ from kstore.cli.terminal.output import one_line
 from kstore.cli.values.internal_topics import Decoded
 from kstore.cli.values.json_lines import put_bytes
 from kstore.cli.values.texts import TIMESTAMP_TYPES, bytes_text, text_text
+from kstore.common.times import timestamp_text
 from kstore.log.segment.batch_walk import Damage, OldMessage
 from kstore.model import JsonObject
-from kstore.times import timestamp_text
 
 
 def codec_name(codec: int) -> str:

@@ -6,13 +6,13 @@ A damaged file yields the rows before the damage, then raises CorruptRecordError
 import json
 from collections.abc import Callable, Iterator
 
-from kstore.embedded.verifying.files import LogFile, read_small_file, txn_index_entries
 from kstore.errors import CorruptRecordError
 from kstore.log.checks.entries import OFFSET_ENTRY, TIME_ENTRY, index_entries
 from kstore.log.dirs.meta_properties import parse_properties
 from kstore.log.producers.producer_snapshots import decode_snapshot
 from kstore.log.storage.checkpoint_file import INT_MAX, parse_entries, parse_numbers
 from kstore.model import LONG_MAX, JsonObject
+from kstore.operations.verifying.files import LogFile, read_small_file, txn_index_entries
 
 
 def offset_index_rows(file: LogFile) -> Iterator[JsonObject]:

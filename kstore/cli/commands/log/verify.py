@@ -11,10 +11,10 @@ from functools import partial
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.output import count_text, one_line, print_json
 from kstore.cli.terminal.progress import Progress
-from kstore.embedded.verifying.findings import Finding, Findings
-from kstore.embedded.verifying.verify import check_directories
+from kstore.common.units import size_text
 from kstore.errors import ConfigError
-from kstore.units import size_text
+from kstore.operations.verifying.findings import Finding, Findings
+from kstore.operations.verifying.verify import check_directories
 
 COUNTED = (("partitions", "partition"), ("segments", "segment"), ("batches", "batch"), ("records", "record"))
 SHOWN_OF_A_KIND = 10

@@ -30,9 +30,9 @@ from kstore.cli.values.json_records import (
     record_to_send,
     resembles_export,
 )
-from kstore.csv_rows import Layout, Spelling, read_rows
+from kstore.common.csv_rows import Layout, Spelling, read_rows
+from kstore.common.text_file import MARGIN, TooLongError, read_lines, text_lines
 from kstore.model import JsonObject
-from kstore.text_file import MARGIN, TooLongError, read_lines, text_lines
 
 DEFAULT_LIMITS = Limits()
 AS_VALUE = (

@@ -8,7 +8,7 @@ from itertools import chain, islice
 from typing import NamedTuple
 
 from kstore.cli.values.json_records import DECODER
-from kstore.text_file import TooLongError
+from kstore.common.text_file import TooLongError
 
 SPACE = re.compile(r"\s*")
 END_OF_LINE = re.compile(r"[^\S\n]*\n")

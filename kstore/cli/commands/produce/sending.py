@@ -25,7 +25,7 @@ from kstore.cli.terminal.output import count_text, print_json, warn
 from kstore.cli.terminal.places import Key
 from kstore.cli.terminal.progress import Progress
 from kstore.cli.values.json_records import RecordToSend
-from kstore.times import timestamp_text
+from kstore.common.times import timestamp_text
 
 if TYPE_CHECKING:
     from confluent_kafka import KafkaError, Message, Producer

@@ -8,8 +8,8 @@ from kstore.cli.clients.options import TopicOrClientConfig, add_connection, key_
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json, integer
 from kstore.cli.terminal.errors import FAILED, UsageError, reporting
 from kstore.cli.terminal.store_options import add_store_options
-from kstore.local_path import local_path
-from kstore.units import without_units
+from kstore.common.local_path import local_path
+from kstore.common.units import without_units
 
 INIT_EXAMPLES = """
 kstore remote init s3://bucket/kstore -b broker:9092

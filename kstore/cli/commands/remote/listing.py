@@ -9,12 +9,12 @@ from kstore.cli.terminal.progress import Progress
 from kstore.client.stores.background import map_ahead
 from kstore.client.stores.catalog import NO_MANIFEST, ArchivedTopic, find_topic
 from kstore.client.stores.store import ObjectStore
+from kstore.common.times import timestamp_text
+from kstore.common.units import size_text
 from kstore.model import uuid_to_text
 from kstore.remote.envelope import DamagedArchiveError
 from kstore.remote.names import SAVED_SUFFIX
 from kstore.remote.rows import GIVEN_UP
-from kstore.times import timestamp_text
-from kstore.units import size_text
 
 CONTENT_COLUMNS = (
     Column("SIZE", "size", right=True, text=size_text),

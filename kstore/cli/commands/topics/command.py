@@ -18,9 +18,9 @@ from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.habits import with_topic_key_hint
 from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, warn
 from kstore.cli.terminal.places import END, parse_offset, parse_topic, unknown_start_text
+from kstore.common.units import size_text, without_units
 from kstore.errors import TopicAlreadyExistsError
 from kstore.model import GROUPS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC
-from kstore.units import size_text, without_units
 
 if TYPE_CHECKING:
     from kstore.cli.clients.cluster_client import ClusterClient

@@ -30,8 +30,8 @@ from kstore.cli.moves.waiting import Deadline, wait_for_moves
 from kstore.cli.terminal.errors import FAILED, CommandError
 from kstore.cli.terminal.output import Column, not_live_text, print_table, warn
 from kstore.cli.terminal.places import Key, parse_topic
+from kstore.common.units import size_text
 from kstore.model import JsonObject
-from kstore.units import size_text
 
 DIRECTORY_COLUMNS = (
     Column("TOPIC", "topic"),

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from kstore.cli.terminal.errors import CommandError
-from kstore.error_names import error_name
+from kstore.errors.names import error_name
 from kstore.model import JsonObject
 
 if TYPE_CHECKING:

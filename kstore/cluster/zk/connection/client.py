@@ -33,8 +33,8 @@ from kstore.cluster.zk.connection.connection_diagnosis import normalize
 from kstore.cluster.zk.connection.members import Members
 from kstore.cluster.zk.connection.tls_context import tls_context
 from kstore.cluster.zk.security import Login, Security, Tls
+from kstore.common.extras import how_to_install
 from kstore.errors import ConfigError
-from kstore.extras import how_to_install
 
 if TYPE_CHECKING:
     from _typeshed import HasFileno

@@ -6,7 +6,7 @@ from concurrent.futures import FIRST_COMPLETED, wait
 
 from kstore.cluster import host_names
 from kstore.cluster.zk.connection.connection_diagnosis import addresses
-from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.common.rate_limited_logger import RateLimitedLogger
 
 rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=60)
 

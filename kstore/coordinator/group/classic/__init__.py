@@ -1,4 +1,4 @@
 """The classic group protocol, in which one member assigns the partitions.
 
-In dependency order: subscription, member, records, group, rebalance, joining, membership.
+In dependency order: subscription, member, records, members, group, rebalance, joining, membership.
 """

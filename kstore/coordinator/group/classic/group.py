@@ -12,13 +12,13 @@ This module keeps these facts consistent. `rebalance` and `membership` decide wh
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 
-from kstore._native.groups.members import described_members
-from kstore._native.groups.offsets import OffsetAndMetadata
 from kstore.coordinator.group.classic.member import Member
+from kstore.coordinator.group.classic.members import described_members
 from kstore.coordinator.group.classic.records import NO_STATE_TIMESTAMP, StoredGroup, group_record
 from kstore.coordinator.group.classic.subscription import CONSUMER_PROTOCOL_TYPE, subscribed_topics
 from kstore.coordinator.group.group import Group, check_instance
 from kstore.coordinator.group.offsets import PartitionKey, commit_timestamp_ms
+from kstore.coordinator.group.offsets_core import OffsetAndMetadata
 from kstore.coordinator.group.records import group_tombstone
 from kstore.coordinator.group.results import CLASSIC, GroupDescription, JoinedMember, ListedGroup
 from kstore.coordinator.group.state import (

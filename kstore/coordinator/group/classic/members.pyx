@@ -2,7 +2,7 @@
 
 from kstore._native.codec.wire cimport SharedRows, new_row
 
-from kstore._native.groups import rows
+from kstore.coordinator.group import rows
 
 cdef type DescribedMember = rows.DescribedMember
 

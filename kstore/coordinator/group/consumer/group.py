@@ -10,8 +10,6 @@ from collections import Counter
 from collections.abc import Collection, Hashable
 from typing import NamedTuple, TypeVar
 
-from kstore._native.groups.rows import DescribedMember
-from kstore._native.groups.tables import RecordTableCore
 from kstore.coordinator.group.classic.subscription import CONSUMER_PROTOCOL_TYPE
 from kstore.coordinator.group.consumer import records
 from kstore.coordinator.group.consumer.member import NO_ASSIGNMENT, NO_SUBSCRIPTION, Assignment, Subscription
@@ -20,7 +18,9 @@ from kstore.coordinator.group.group import Group, check_instance
 from kstore.coordinator.group.offsets import PartitionKey, commit_timestamp_ms
 from kstore.coordinator.group.records import NewerKey, newer_key
 from kstore.coordinator.group.results import CONSUMER, GroupDescription, ListedGroup
+from kstore.coordinator.group.rows import DescribedMember
 from kstore.coordinator.group.state import DEAD, EMPTY, STABLE, GroupState
+from kstore.coordinator.group.tables import RecordTableCore
 from kstore.coordinator.group.topics import PartitionId, Topics
 from kstore.coordinator.writes import Record
 from kstore.errors import UnknownMemberIdError

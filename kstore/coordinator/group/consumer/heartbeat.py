@@ -9,7 +9,7 @@
 (GroupMetadataManager.consumerGroupHeartbeat, GroupCoordinatorService.throwIfConsumerGroupHeartbeatRequestIsInvalid.)
 """
 
-from kstore.config_def import SPACES
+from kstore.common.config_def import SPACES
 from kstore.coordinator.group.classic.group import ClassicGroup
 from kstore.coordinator.group.config import GroupConfig
 from kstore.coordinator.group.consumer import conversion, membership
@@ -31,6 +31,7 @@ from kstore.coordinator.group.requests import (
     HeartbeatRequest,
 )
 from kstore.coordinator.group.results import HeartbeatResult
+from kstore.coordinator.patterns import compile_pattern
 from kstore.coordinator.writes import Ticket, is_any_too_long
 from kstore.errors import (
     FencedMemberEpochError,
@@ -40,7 +41,6 @@ from kstore.errors import (
     UnsupportedAssignorError,
 )
 from kstore.errors.kafka_words import worded
-from kstore.patterns import compile_pattern
 
 
 def check_names(request: HeartbeatRequest) -> None:

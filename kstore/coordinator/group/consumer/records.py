@@ -8,9 +8,9 @@ Each kind of record has one Python type for its value.
 from collections.abc import Callable, Mapping, Sequence
 from typing import Generic, NamedTuple, TypeVar
 
-from kstore._native.groups.tables import encode_record
 from kstore.coordinator.group.consumer.member import Assignment, ClassicSettings, MemberState, Subscription, Target
 from kstore.coordinator.group.records import NewerKey, decode_part, version_of
+from kstore.coordinator.group.tables import encode_record
 from kstore.coordinator.group.topics import PartitionId, by_topic
 from kstore.coordinator.writes import Record
 from kstore.errors import CorruptRecordError

@@ -19,7 +19,7 @@ from kstore.coordinator.group.consumer.member import NO_SUBSCRIPTION, NO_TARGET,
 from kstore.coordinator.group.consumer.records import WHOLE_GROUP, GroupEpoch, Matches, TargetEpoch
 from kstore.coordinator.group.results import CONSUMER
 from kstore.coordinator.group.topics import Topics
-from kstore.patterns import match_some
+from kstore.coordinator.patterns import match_some
 
 logger = logging.getLogger(__name__)
 

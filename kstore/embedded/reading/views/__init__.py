@@ -1,1 +1,3 @@
-"""A log as a data frame or as a mapping. In dependency order: parts, log_parts, stream_exit, arrow, scan, table."""
+"""A log as a data frame or as a mapping. In dependency order: parts, log_parts, stream_exit, columns, arrow, scan,
+table_core, table.
+"""

@@ -11,13 +11,13 @@ from itertools import chain, islice
 from typing import NamedTuple
 
 from kstore._native.heap import keep_freed_pieces
-from kstore._native.library.columns import Columns, decode
 from kstore._native.system import calls
+from kstore.common.extras import how_to_install
 from kstore.embedded.process.work_ahead import Job, WorkAhead
 from kstore.embedded.reading.progress import LARGEST_EXPECTED_PIECE
+from kstore.embedded.reading.views.columns import Columns, decode
 from kstore.embedded.reading.views.parts import Part, Parts, Times, pieces_of
 from kstore.embedded.reading.views.stream_exit import EndingStream
-from kstore.extras import how_to_install
 
 try:
     import pyarrow as pa

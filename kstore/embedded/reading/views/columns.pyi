@@ -3,7 +3,7 @@ from typing import final
 
 import pyarrow as pa
 
-from kstore._native.library.piece import Piece
+from kstore.embedded.reading.piece import Piece
 
 @final
 class Columns:

@@ -12,8 +12,8 @@ from libc.string cimport memcpy
 
 from kstore._native.batches.dates cimport is_date
 from kstore._native.batches.record cimport RecordIterator
-from kstore._native.library.piece cimport Piece
 from kstore._native.libkstore cimport ks_header, ks_record, ks_record_read_header
+from kstore.embedded.reading.piece cimport Piece
 
 from kstore.errors import InvalidRecordError, MessageTooLargeError
 

@@ -12,9 +12,9 @@ from there with that search:
 from collections.abc import Callable, Iterator, Sequence
 from enum import Flag, auto
 
-from kstore._native.library.piece import Piece
 from kstore.embedded.reading.cuts import Cut, find_cut
 from kstore.embedded.reading.isolation import FindCommitted, Isolation, VisibleRange, find_visible
+from kstore.embedded.reading.piece import Piece
 from kstore.embedded.reading.progress import LARGEST_PIECE, Progress, warn_if_compacted
 from kstore.embedded.reading.truncation_watch import truncated
 from kstore.embedded.reading.views.parts import Part, Parts, Range, Result

@@ -4,8 +4,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple, TypeVar
 
-from kstore._native.library.piece import Piece
 from kstore.embedded.reading.isolation import Isolation
+from kstore.embedded.reading.piece import Piece
 from kstore.embedded.reading.source import ReadHold, Source
 from kstore.embedded.reading.truncation_watch import TruncationWatch
 

@@ -3,15 +3,15 @@
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, TypeAlias
 
-from kstore._native.library.piece import Piece
+from kstore.common.late_imports import load
+from kstore.common.times import Time, timestamp_ms_of
 from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
+from kstore.embedded.reading.piece import Piece
 from kstore.embedded.reading.source import Source
 from kstore.embedded.reading.views.log_parts import LogParts
 from kstore.embedded.reading.views.parts import OwnScanner, Parts, Range, Times, pieces_of
-from kstore.late_imports import load
 from kstore.model import LONG_MAX
-from kstore.times import Time, timestamp_ms_of
 
 if TYPE_CHECKING:
     import pyarrow as pa

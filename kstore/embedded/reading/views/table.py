@@ -10,18 +10,18 @@ from itertools import chain
 from operator import itemgetter
 
 from kstore._native.batches.record import Record
-from kstore._native.library.encoder import bytes_of
-from kstore._native.library.key_offsets import KeyOffsets, Selection, TableCore
-from kstore._native.library.piece import piece_of
+from kstore.common.times import Time
+from kstore.embedded.encoder import bytes_of
 from kstore.embedded.message import Data, Headers, Message, pairs
 from kstore.embedded.process.guard import Guard
 from kstore.embedded.reading.key_condition import KeyCondition, OutdatedError
 from kstore.embedded.reading.missed_tombstones import removed_offset
+from kstore.embedded.reading.piece import piece_of
 from kstore.embedded.reading.places import stored_at
 from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.source import Source
+from kstore.embedded.reading.views.table_core import KeyOffsets, Selection, TableCore
 from kstore.errors import CorruptRecordError, KafkaError, OffsetConflictError, OffsetOutOfRangeError
-from kstore.times import Time
 
 # The end offset during a change. No log has it, so after an error the next call begins again.
 LOST = -1

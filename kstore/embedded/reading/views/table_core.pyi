@@ -2,7 +2,7 @@ from abc import abstractmethod
 from collections.abc import Iterator
 from typing import TypeVar, final, overload
 
-from kstore._native.library.piece import Piece
+from kstore.embedded.reading.piece import Piece
 
 _Default = TypeVar("_Default")
 
@@ -35,7 +35,7 @@ class TableCore:
         `table[key]` does the same, but raises KeyError for an absent key.
         """
 
-    # The steps that `Table` in `embedded/reading/views/table.py` adds:
+    # The steps that `Table` in `table.py` adds:
 
     @abstractmethod
     def _get(self, key: bytes) -> bytes | None:

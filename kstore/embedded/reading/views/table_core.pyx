@@ -1,4 +1,4 @@
-"""The offset and the place of the last record of each key, for `embedded/reading/views/table.py`.
+"""The offset and the place of the last record of each key, for `table.py`.
 
     entry  [ hash of the key: 16 | offset: 8 | position: 4 | size: 4 | CRC: 4 | unused: 4 ]
     slot   [ start of the hash: 4 | number of the entry + 1: 4 ]          0 in the last field: a free slot
@@ -16,10 +16,6 @@ from libc.stdlib cimport calloc, free, qsort, realloc
 
 from kstore._native.batches.batch cimport crc32c_of
 from kstore._native.batches.record cimport Record
-from kstore._native.library.encoder cimport bytes_of
-from kstore._native.library.lookup cimport Extent, Place
-from kstore._native.library.piece cimport Piece
-from kstore._native.library.read_ahead cimport record_for_table
 from kstore._native.libkstore cimport (
     KS_BATCH_ATTRIBUTES,
     KS_BATCH_COUNT,
@@ -31,6 +27,10 @@ from kstore._native.libkstore cimport (
     ks_record,
     ks_siphash128,
 )
+from kstore.embedded.encoder cimport bytes_of
+from kstore.embedded.reading.lookup cimport Extent, Place
+from kstore.embedded.reading.piece cimport Piece
+from kstore.embedded.reading.read_ahead cimport record_for_table
 
 import os
 from itertools import count as count_from

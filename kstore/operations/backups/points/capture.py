@@ -8,17 +8,17 @@ from typing import NamedTuple
 
 from zlib_ng.zlib_ng import crc32
 
-from kstore.embedded.backups.pins import Pin
-from kstore.embedded.backups.points.continuity import check_continued, entry_of
-from kstore.embedded.backups.points.layout import Extent, File, State, used_bytes
-from kstore.embedded.backups.points.packer import MAX_EXTENT_BYTES, Packer
-from kstore.embedded.backups.points.segment_bytes import begins_with, send_segment
-from kstore.embedded.backups.points.tidying import merges
-from kstore.embedded.backups.segment_copy import damage
-from kstore.embedded.backups.source import Content, SourceLog
 from kstore.log.file_table import PARTITION_METADATA
 from kstore.log.storage.directory import LOG_SUFFIX
 from kstore.log.stored_end import sync_tail
+from kstore.operations.backups.pins import Pin
+from kstore.operations.backups.points.continuity import check_continued, entry_of
+from kstore.operations.backups.points.layout import Extent, File, State, used_bytes
+from kstore.operations.backups.points.packer import MAX_EXTENT_BYTES, Packer
+from kstore.operations.backups.points.segment_bytes import begins_with, send_segment
+from kstore.operations.backups.points.tidying import merges
+from kstore.operations.backups.segment_copy import damage
+from kstore.operations.backups.source import Content, SourceLog
 
 # A point merges at least one run of extents, and then at most this many times its new bytes.
 MERGE_FACTOR = 2

@@ -4,9 +4,6 @@ import os
 from collections.abc import Mapping
 from contextlib import suppress
 
-from kstore.embedded.backups.pins import ChangedError
-from kstore.embedded.backups.points.layout import File, LogEntry
-from kstore.embedded.backups.source import Content, Source, SourceLog
 from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.readonly.log import ReadonlyLog
 from kstore.log.dirs.contents import partitions_in
@@ -15,6 +12,9 @@ from kstore.log.log_id import keep_log_id, read_restore_id
 from kstore.log.recoveries import Kind
 from kstore.log.storage.cleaner_notes import read_notes
 from kstore.log.storage.directory import DiskDirectory
+from kstore.operations.backups.pins import ChangedError
+from kstore.operations.backups.points.layout import File, LogEntry
+from kstore.operations.backups.source import Content, Source, SourceLog
 
 NEW_PREFIX = "The backup was not changed. To back this source up too, name a new prefix"
 

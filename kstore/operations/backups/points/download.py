@@ -9,9 +9,9 @@ from zlib_ng.zlib_ng import crc32
 
 from kstore._native.system import calls
 from kstore.client.stores.background import map_ahead
-from kstore.embedded.backups.points.history import History
-from kstore.embedded.backups.points.layout import DATA, DamagedObjectError, Extent, State, sequence_of
-from kstore.embedded.backups.points.packer import LARGE_BYTES
+from kstore.operations.backups.points.history import History
+from kstore.operations.backups.points.layout import DATA, DamagedObjectError, Extent, State, sequence_of
+from kstore.operations.backups.points.packer import LARGE_BYTES
 
 AHEAD_BYTES = 96 << 20
 DAMAGED = "damaged (if the source still exists, delete this object and restart the backup, which sends it again)"

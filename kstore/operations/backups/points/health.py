@@ -3,9 +3,9 @@
 from collections.abc import Iterator, Sequence
 
 from kstore.client.stores.background import map_ahead
-from kstore.embedded.backups.points.history import History
-from kstore.embedded.backups.points.layout import DATA, Header
 from kstore.errors import BackupError
+from kstore.operations.backups.points.history import History
+from kstore.operations.backups.points.layout import DATA, Header
 
 # A list shows so many of the newest points, and about as many of the earlier ones.
 SHOWN = 50

@@ -8,7 +8,8 @@ from itertools import takewhile
 from kstore.client.stores.background import map_ahead
 from kstore.client.stores.opening import open_store
 from kstore.client.stores.store import Listed
-from kstore.embedded.backups.points.layout import (
+from kstore.errors import BackupError
+from kstore.operations.backups.points.layout import (
     CURRENT,
     DATA,
     MAX_HEADER_BYTES,
@@ -24,7 +25,6 @@ from kstore.embedded.backups.points.layout import (
     point_key,
     sequence_of,
 )
-from kstore.errors import BackupError
 
 MAX_POINT_BYTES = 1 << 30
 

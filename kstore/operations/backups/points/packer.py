@@ -7,7 +7,7 @@ from hashlib import sha256
 from zlib_ng.zlib_ng import crc32
 
 from kstore.client.stores.store import ObjectStore
-from kstore.embedded.backups.points.layout import DATA, Extent, Pack, pack_name
+from kstore.operations.backups.points.layout import DATA, Extent, Pack, pack_name
 
 MAX_EXTENT_BYTES = 8 << 20
 # An extent of this size is never sent again. It leaves the store as soon as no point has its file.

@@ -16,13 +16,7 @@ from kstore.client.stores.background import map_ahead
 from kstore.cluster.metadata_log.metadata_load import read_image
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.cluster.tiered import tiered_topics
-from kstore.embedded.backups.building import OnProgress
-from kstore.embedded.backups.indexing import Indexing, needs_adoption
-from kstore.embedded.backups.points.download import Download
-from kstore.embedded.backups.points.history import History
-from kstore.embedded.backups.points.layout import DamagedObjectError, Header, State
-from kstore.embedded.backups.readers import forget_lost_records
-from kstore.embedded.backups.target import Target
+from kstore.common.times import Time, timestamp_ms_of, timestamp_text
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.process.descriptors import limit_read_files
 from kstore.errors import BackupError, KstoreError
@@ -30,7 +24,13 @@ from kstore.log.dirs.parallel import run_all
 from kstore.log.file_table import ADOPT_FILE, RESTORED_FILE
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.directory import parse_partition_dir_name
-from kstore.times import Time, timestamp_ms_of, timestamp_text
+from kstore.operations.backups.building import OnProgress
+from kstore.operations.backups.indexing import Indexing, needs_adoption
+from kstore.operations.backups.points.download import Download
+from kstore.operations.backups.points.history import History
+from kstore.operations.backups.points.layout import DamagedObjectError, Header, State
+from kstore.operations.backups.readers import forget_lost_records
+from kstore.operations.backups.target import Target
 
 DIRECTORY_MODE, FILE_MODE = 0o750, 0o640
 

@@ -16,12 +16,14 @@ from kstore._native.system_clock import SystemClock
 from kstore.client.stores.store import NoResponseError, StoreBusyError, StoreError, StoreFullError, SwapConflictError
 from kstore.cluster.metadata_log.metadata_load import read_image
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
-from kstore.embedded.backups.building import BackupResult, OnProgress
-from kstore.embedded.backups.pins import ChangedError, Pin, Pins, until_unchanged
-from kstore.embedded.backups.points.capture import Capture
-from kstore.embedded.backups.points.continuity import NEW_PREFIX, NotContinuedError, identity_of, keep_identity
-from kstore.embedded.backups.points.history import History
-from kstore.embedded.backups.points.layout import (
+from kstore.common.rate_limited_logger import RateLimitedLogger
+from kstore.errors import BackupError, CorruptRecordError, KstoreError
+from kstore.operations.backups.building import BackupResult, OnProgress
+from kstore.operations.backups.pins import ChangedError, Pin, Pins, until_unchanged
+from kstore.operations.backups.points.capture import Capture
+from kstore.operations.backups.points.continuity import NEW_PREFIX, NotContinuedError, identity_of, keep_identity
+from kstore.operations.backups.points.history import History
+from kstore.operations.backups.points.layout import (
     DATA,
     POINTS,
     Chain,
@@ -33,11 +35,9 @@ from kstore.embedded.backups.points.layout import (
     point_key,
     sequence_of,
 )
-from kstore.embedded.backups.points.packer import Packer
-from kstore.embedded.backups.points.tidying import partly_used
-from kstore.embedded.backups.source import Content, Source
-from kstore.errors import BackupError, CorruptRecordError, KstoreError
-from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.operations.backups.points.packer import Packer
+from kstore.operations.backups.points.tidying import partly_used
+from kstore.operations.backups.source import Content, Source
 
 logger = logging.getLogger(__name__)
 

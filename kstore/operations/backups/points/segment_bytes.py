@@ -6,13 +6,13 @@ from itertools import accumulate
 from zlib_ng.zlib_ng import crc32
 
 from kstore._native.batches.batch import LOG_OVERHEAD, RecordBatch, iter_batches
-from kstore.embedded.backups.pins import Pin, tail_crc_of
-from kstore.embedded.backups.points.layout import File
-from kstore.embedded.backups.points.packer import MAX_EXTENT_BYTES, Packer
-from kstore.embedded.backups.segment_copy import check_end, check_gaps, damage, new_check
-from kstore.embedded.backups.source import SourceLog
 from kstore.errors import KafkaError
 from kstore.model import LONG_MAX
+from kstore.operations.backups.pins import Pin, tail_crc_of
+from kstore.operations.backups.points.layout import File
+from kstore.operations.backups.points.packer import MAX_EXTENT_BYTES, Packer
+from kstore.operations.backups.segment_copy import check_end, check_gaps, damage, new_check
+from kstore.operations.backups.source import SourceLog
 
 
 def begins_with(pin: Pin, file: File) -> bool:

@@ -7,8 +7,8 @@
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby
 
-from kstore.embedded.backups.points.layout import Extent, File, Pack, used_bytes
-from kstore.embedded.backups.points.packer import LARGE_BYTES
+from kstore.operations.backups.points.layout import Extent, File, Pack, used_bytes
+from kstore.operations.backups.points.packer import LARGE_BYTES
 
 MAX_SMALL_EXTENTS = 256
 # A merge leaves out the first extents, as long as each has this part of the size of all later ones. So the bytes of a

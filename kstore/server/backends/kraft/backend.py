@@ -21,8 +21,8 @@ from kstore.cluster.image import (
     PartitionImage,
 )
 from kstore.cluster.tiered import may_have_archive
-from kstore.error_names import error_name
 from kstore.errors import BrokerUnreachableError, CoordinatorLoadInProgressError, NotControllerError
+from kstore.errors.names import error_name
 from kstore.log.dirs.incarnation import Incarnation
 from kstore.log.dirs.manager import IsStray, LogManager
 from kstore.log.dirs.stamp import NO_STAMP, stamp_in

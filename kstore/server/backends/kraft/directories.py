@@ -13,8 +13,8 @@ from asyncio.tasks import sleep
 
 from kstore.cluster.image import PartitionImage
 from kstore.cluster.registrations import LOST
-from kstore.error_names import error_name
 from kstore.errors import BrokerUnreachableError
+from kstore.errors.names import error_name
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol.messages.assign_replicas_to_dirs import AssignReplicasToDirsRequest
 from kstore.server.context import Context

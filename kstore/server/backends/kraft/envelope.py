@@ -2,8 +2,8 @@
 
 import socket
 
-from kstore._native.network.connection import Connection
 from kstore.protocol.messages.envelope import DefaultPrincipalData, EnvelopeRequest
+from kstore.server.connections.connection import Connection
 
 VERSION = 0
 PRINCIPAL_VERSION = 0

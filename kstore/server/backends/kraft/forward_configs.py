@@ -7,7 +7,6 @@ does not refuse. It also applies the rules of tiered storage, because the contro
 from asyncio.tasks import sleep
 from collections.abc import Sequence
 
-from kstore._native.network.connection import PENDING, Request
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE
 from kstore.errors import KafkaError, RequestTimedOutError
 from kstore.errors.frames import drop_frames
@@ -21,6 +20,7 @@ from kstore.server.backends.kraft.backend import member_of
 from kstore.server.backends.kraft.forwarding import TIMEOUT_S, forward_changed, refuse
 from kstore.server.backends.kraft.quorum import RETRY_S
 from kstore.server.config.dynamic_config import find_topic_key
+from kstore.server.connections.connection import PENDING, Request
 from kstore.server.context import Context
 from kstore.server.handlers import alter_configs, incremental_alter_configs
 from kstore.server.handlers.describe_configs import BROKER_LOGGER_RESOURCE

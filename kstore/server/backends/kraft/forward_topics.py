@@ -1,11 +1,11 @@
 """CreateTopics under KRaft controllers, which would accept a topic that keeps brokers with a store from starting."""
 
-from kstore._native.network.connection import PENDING, Request
 from kstore.cluster.tiered import KAFKAS_TOPIC, check_not_kafkas
 from kstore.errors import InvalidConfigError, KafkaError
 from kstore.errors.kafka_words import client_message
 from kstore.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from kstore.server.backends.kraft import forwarding
+from kstore.server.connections.connection import PENDING, Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, run_for
 

@@ -6,8 +6,6 @@ response can arrive before the image of this broker has the change (ForwardingMa
 
 from asyncio.tasks import sleep
 
-from kstore._native.network.connection import PENDING, Request
-from kstore.error_names import error_name
 from kstore.errors import (
     BrokerUnreachableError,
     KafkaError,
@@ -16,6 +14,7 @@ from kstore.errors import (
     UnsupportedVersionError,
     error_of,
 )
+from kstore.errors.names import error_name
 from kstore.protocol.error_responses.building import error_response
 from kstore.protocol.headers import encode_request_header, encode_response_header
 from kstore.protocol.messages import declared_api_keys, schema
@@ -23,6 +22,7 @@ from kstore.protocol.schema import MessageStruct
 from kstore.server.backends.kraft.backend import member_of
 from kstore.server.backends.kraft.envelope import VERSION, envelope
 from kstore.server.backends.kraft.quorum import RETRY_S
+from kstore.server.connections.connection import PENDING, Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, run_for
 

@@ -11,13 +11,13 @@ from collections.abc import Callable
 from contextlib import closing, suppress
 
 from kstore.cluster.image import PROTOCOL_IDS
-from kstore.error_names import error_codes, error_name
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import NONE, BrokerUnreachableError, ConfigError
+from kstore.errors.names import error_codes, error_name
 from kstore.log.dirs.incarnation import Claim
 from kstore.model import uuid_from_text
 from kstore.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest
 from kstore.protocol.messages.broker_registration import BrokerRegistrationRequest
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.backends.kraft.features import SUPPORTED
 from kstore.server.backends.kraft.quorum import QUICK_TIMEOUT_MS, RETRY_S, Quorum
 from kstore.server.config.server_config import ServerConfig

@@ -11,7 +11,6 @@ from kstore.client.broker_client import FindSecurity
 from kstore.cluster.image import BrokerEndpoint, ClusterImage
 from kstore.cluster.metadata_log.metadata_follower import Update
 from kstore.cluster.registrations import Registration, registrations
-from kstore.error_names import error_name
 from kstore.errors import (
     NONE,
     BrokerUnreachableError,
@@ -20,6 +19,7 @@ from kstore.errors import (
     KstoreError,
     NotControllerError,
 )
+from kstore.errors.names import error_name
 from kstore.log.dirs.incarnation import NO_EPOCH, Claim, Incarnation
 from kstore.log.dirs.manager import LogManager
 from kstore.model import TopicPartition, random_uuid

@@ -16,12 +16,12 @@ from collections.abc import Awaitable, Callable, Mapping
 from kstore.client.identity import METADATA_TOPIC_ID
 from kstore.cluster.metadata_log.metadata_follower import MetadataFollower, Update
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
-from kstore.error_names import error_codes, error_name
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import BrokerUnreachableError
+from kstore.errors.names import error_codes, error_name
 from kstore.protocol.api_keys import Api
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 from kstore.protocol.messages.fetch_snapshot import FetchSnapshotRequest
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.backends.kraft.quorum import QUICK_TIMEOUT_MS, RETRY_S, Quorum
 from kstore.server.config.cluster.controllers import ControllerAddress
 from kstore.server.metadata.contact import Contact

@@ -12,10 +12,10 @@ from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import closing
 from typing import TYPE_CHECKING
 
-from kstore._native.replica.leader import effective_min_isr
 from kstore.client.broker_client import BrokerClient
 from kstore.cluster.image import PartitionImage
-from kstore.error_names import error_name
+from kstore.common.isolation import isolated
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import (
     NONE,
     BrokerUnreachableError,
@@ -25,12 +25,12 @@ from kstore.errors import (
     KafkaError,
     KafkaStorageError,
 )
-from kstore.isolation import isolated
+from kstore.errors.names import error_name
 from kstore.model import NO_LEADER, ZERO_UUID, TopicPartition
 from kstore.protocol.messages.fetch import FetchResponse
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.completion_sources import CompletionSources, Peers
 from kstore.replica.fetcher import DENIALS, NOT_READY_ERRORS
+from kstore.replica.leader_core import effective_min_isr
 from kstore.replica.log_completion import complete_log, lacks_committed_records
 from kstore.replica.partition import Partition
 from kstore.replica.peer_questions import FETCH_VERSION, TAIL_RACK, fetch_request, results_in, tail_of

@@ -9,8 +9,8 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 
 from kstore.cluster.image import ClusterImage, PartitionImage
 from kstore.cluster.registrations import UNASSIGNED
+from kstore.common.isolation import isolated
 from kstore.errors import ConfigError
-from kstore.isolation import isolated
 from kstore.log.dirs.manager import IsStray
 from kstore.log.dirs.strays import NEW_LOG
 from kstore.model import TopicPartition

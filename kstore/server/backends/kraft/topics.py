@@ -2,16 +2,16 @@
 
 from collections.abc import Sequence
 
-from kstore._native.network.connection import Connection
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TopicSize
-from kstore.error_names import error_name
 from kstore.errors import BrokerUnreachableError, NotControllerError, RequestTimedOutError
+from kstore.errors.names import error_name
 from kstore.protocol.headers import encode_request_header
 from kstore.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from kstore.server.backends.kraft import envelope
 from kstore.server.backends.kraft.member import KraftMember
 from kstore.server.backends.kraft.registries import ONLY_CONTROLLERS
+from kstore.server.connections.connection import Connection
 from kstore.server.metadata.catalog import Decision
 from kstore.server.replication.member_topics import CREATE_TOPICS_VERSION, TIMEOUT_MS, MemberTopics
 

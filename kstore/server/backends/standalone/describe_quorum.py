@@ -7,13 +7,13 @@ Kafka: KafkaRaftClient.handleDescribeQuorumRequest, DescribeQuorumRequest.json
 A broker on its own is the only voter of its metadata log, and leads it.
 """
 
-from kstore._native.network.connection import Request
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION, MetadataLog
 from kstore.errors import UnknownTopicOrPartitionError
 from kstore.model import ZERO_UUID
 from kstore.protocol.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
 from kstore.server.access.actions import DESCRIBE_CLUSTER
 from kstore.server.backends.standalone.backend import metadata_of
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 

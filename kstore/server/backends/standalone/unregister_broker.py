@@ -8,10 +8,10 @@ A single broker has no other broker to unregister. It refuses to unregister itse
 stops serving clients.
 """
 
-from kstore._native.network.connection import Request
 from kstore.errors import BrokerIdNotRegisteredError, InvalidRequestError, KafkaError
 from kstore.protocol.messages.unregister_broker import UnregisterBrokerRequest, UnregisterBrokerResponse
 from kstore.server.access.actions import ALTER_CLUSTER
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 

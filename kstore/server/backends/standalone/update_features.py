@@ -10,7 +10,6 @@ All updates of a request are made, or none.
 import logging
 from asyncio.tasks import sleep
 
-from kstore._native.network.connection import Request
 from kstore.cluster.image import GROUP_VERSION, METADATA_VERSION, SHARE_VERSION, TRANSACTION_VERSION, ClusterImage
 from kstore.errors import InvalidUpdateVersionError, KafkaError
 from kstore.protocol.messages.metadata_records import FeatureLevelRecord
@@ -19,6 +18,7 @@ from kstore.protocol.schema import Message
 from kstore.server.access.actions import ALTER_CLUSTER
 from kstore.server.backends.standalone.backend import metadata_of
 from kstore.server.backends.standalone.metadata_snapshot import write_snapshot
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, respond_later
 

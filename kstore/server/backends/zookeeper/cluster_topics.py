@@ -9,7 +9,6 @@ from collections.abc import Mapping, Sequence
 from itertools import compress
 from typing import TYPE_CHECKING
 
-from kstore._native.network.connection import Connection
 from kstore.cluster.image import TOPIC_RESOURCE, BrokerImage, ClusterImage, TopicImage
 from kstore.cluster.zk.client_calls import zookeeper_call
 from kstore.cluster.zk.configs import Resource, StoredConfig
@@ -22,6 +21,7 @@ from kstore.model import ZERO_UUID
 from kstore.server.backends.zookeeper.config_listener import ConfigListener
 from kstore.server.backends.zookeeper.controller.topic_change_set import TopicChangeSet
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker, TopicChanges
+from kstore.server.connections.connection import Connection
 from kstore.server.metadata.catalog import Catalog, Decision
 from kstore.server.replication.member_topics import MemberTopics
 

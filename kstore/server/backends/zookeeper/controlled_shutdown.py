@@ -11,8 +11,8 @@ from collections.abc import Callable
 from enum import Enum, auto
 from typing import TYPE_CHECKING
 
-from kstore.error_names import error_name
 from kstore.errors import BrokerUnreachableError, InvalidRequestError
+from kstore.errors.names import error_name
 from kstore.protocol.messages.controlled_shutdown import ControlledShutdownRequest
 from kstore.server.metadata.member import NO_CONTROLLER_S, Member
 

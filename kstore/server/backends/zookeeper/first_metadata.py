@@ -7,12 +7,12 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 
-from kstore._native.network.connection import PENDING, Request
-from kstore._native.requests.dispatcher import Gate
 from kstore.cluster.image import BROKER_RESOURCE
 from kstore.errors import InvalidRequestError, UnsupportedVersionError
 from kstore.protocol.api_keys import Api
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest
+from kstore.server.connections.connection import PENDING, Request
+from kstore.server.dispatch_core import Gate
 
 # After this time a held request is given up and its connection closed, so that the client asks another broker.
 HOLD_S = 5

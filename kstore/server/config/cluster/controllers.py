@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from kstore.config_def import KeyValue
+from kstore.common.config_def import KeyValue
 from kstore.errors import InvalidConfigError
 from kstore.server.config.endpoints import parse_endpoints, parse_protocol_map
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import cache
 
-from kstore.config_def import KeyValue
+from kstore.common.config_def import KeyValue
 from kstore.errors import InvalidConfigError
 from kstore.server.config.cluster.controllers import BOOTSTRAP, LISTENER_NAMES, NO_RAFT, VOTERS, Fault
 from kstore.server.config.endpoints import Endpoint, parse_endpoints

@@ -14,7 +14,7 @@ from contextlib import suppress
 
 from kstore.cluster.zk.connection.connection_diagnosis import check_files
 from kstore.cluster.zk.security import NO_SECURITY, Login, Security, Tls
-from kstore.config_def import KeyValue
+from kstore.common.config_def import KeyValue
 from kstore.errors import ConfigError
 from kstore.server.config.config_keys import broker_key
 

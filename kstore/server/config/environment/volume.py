@@ -10,8 +10,8 @@ import re
 from collections.abc import Iterator, Sequence
 from itertools import chain
 
+from kstore.common.extras import START_SCRIPT
 from kstore.errors import ConfigError
-from kstore.extras import START_SCRIPT
 from kstore.log.dirs.meta_properties import read_meta_properties
 from kstore.log.dirs.mounts import IN_MEMORY, innermost, read_mount_points
 from kstore.log.file_table import META_PROPERTIES

@@ -11,8 +11,8 @@ from importlib.util import find_spec
 from typing import Any
 from urllib.parse import urlsplit
 
+from kstore.common.extras import how_to_install
 from kstore.errors import ConfigError
-from kstore.extras import how_to_install
 from kstore.security.oauth.settings import KeySource, SignedRules, TokenRules, UnsignedRules
 from kstore.server.config.config_keys import OAUTH_PREFIX, broker_key
 from kstore.server.config.oauth.classes import SERVER_HANDLERS, SIGNED_HANDLER, UNSIGNED_HANDLER, VALIDATORS

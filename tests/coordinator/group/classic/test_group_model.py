@@ -18,10 +18,10 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from kstore._native.groups.offsets import OffsetToCommit
 from kstore.coordinator.group.classic.group import ClassicGroup
 from kstore.coordinator.group.config import GroupConfig
 from kstore.coordinator.group.decision_context import JOIN, SESSION, SYNC
+from kstore.coordinator.group.offsets_core import OffsetToCommit
 from kstore.coordinator.group.requests import LeavingMember
 from kstore.coordinator.group.results import JoinResult, SyncResult
 from kstore.coordinator.group.shard import GroupShard

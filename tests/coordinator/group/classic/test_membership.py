@@ -2,7 +2,7 @@
 
 import pytest
 
-from kstore._native.groups.offsets import OffsetToCommit
+from kstore.coordinator.group.offsets_core import OffsetToCommit
 from kstore.coordinator.group.requests import LeavingMember
 from kstore.coordinator.group.results import SyncResult
 from kstore.errors import (

@@ -1,6 +1,6 @@
 """No response shows a state that is not committed, and memory equals the log after any failed write."""
 
-from kstore._native.groups.offsets import OffsetToCommit
+from kstore.coordinator.group.offsets_core import OffsetToCommit
 from kstore.errors import (
     CoordinatorNotAvailableError,
     MessageTooLargeError,

@@ -2,8 +2,8 @@
 
 import pytest
 
-from kstore._native.groups.offsets import OffsetToCommit
 from kstore.coordinator.group.config import GroupConfig
+from kstore.coordinator.group.offsets_core import OffsetToCommit
 from kstore.errors import (
     GroupIdNotFoundError,
     InconsistentGroupProtocolError,

@@ -137,7 +137,7 @@ def test_pattern_follows_the_rights_of_its_member_after_the_refresh_interval():
 
 
 def test_slow_pattern_is_matched_over_several_heartbeats(monkeypatch):
-    monkeypatch.setattr("kstore.patterns.LONGEST_TURN_S", 0)
+    monkeypatch.setattr("kstore.coordinator.patterns.LONGEST_TURN_S", 0)
     coordinator = with_topics(t1=1, t2=1, t3=1)
     member = Member(coordinator, "a", topics=None, pattern="t.")
     for count in (1, 2, 3, 3):

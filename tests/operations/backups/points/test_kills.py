@@ -11,7 +11,7 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 import kstore
-from kstore.embedded.backups.points.history import History
+from kstore.operations.backups.points.history import History
 from tests.durable.real_cuts import PARTITIONS, WAIT_S, Clients
 from tests.embedded.logs import damage_in, wait_for
 from tests.fix_minio import Minio, SeaweedFs, use_environment

@@ -16,11 +16,11 @@ import kstore
 from kstore.client.stores.directory import DirectoryStore
 from kstore.client.stores.store import NoResponseError, StoreError, StoreFullError
 from kstore.embedded import truncating
-from kstore.embedded.backups.points import capture, layout, packer, running, tidying
-from kstore.embedded.backups.points.health import check_newest
-from kstore.embedded.backups.points.history import History
 from kstore.log.recoveries import note_loss
 from kstore.log.storage.directory import DiskDirectory
+from kstore.operations.backups.points import capture, layout, packer, running, tidying
+from kstore.operations.backups.points.health import check_newest
+from kstore.operations.backups.points.history import History
 from tests.embedded.logs import fill, first_segment, flip, give_up, open_log, wait_for
 from tests.fix_broker import batch
 

@@ -5,9 +5,9 @@ from contextlib import ExitStack, closing
 import pytest
 
 from kstore._native.system.byte_locks import SHARED, try_lock
-from kstore.embedded.backups import broker_offsets
-from kstore.embedded.backups.pins import ChangedError
 from kstore.log.file_table import SNAPSHOT_OFFSETS_FILE
+from kstore.operations.backups import broker_offsets
+from kstore.operations.backups.pins import ChangedError
 from kstore.server.backends.standalone.snapshot_offsets import LONGEST_HOLD_MS, SnapshotService, read_snapshot_offsets
 from tests.embedded.logs import fill, open_log
 

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 
 from kstore.cluster.controller.broker_requests import BrokerRequest, ControllerResponse
 from kstore.cluster.image import BrokerEndpoint, BrokerImage
-from kstore.error_names import error_name
 from kstore.errors import BrokerUnreachableError, ClusterAuthorizationError, InvalidRequestError
+from kstore.errors.names import error_name
 from kstore.server.metadata.contact import Contact
 from kstore.server.replication.peers import client_to
 

@@ -11,8 +11,8 @@ from kstore.cluster.controller.broker_requests import BrokerRequest, ControllerR
 from kstore.cluster.controller.controller_decisions import ControllerDecisions
 from kstore.cluster.zk.cluster_znodes import TOPICS_DELETED_AT_ONCE
 from kstore.cluster.zk.pipeline import chunks_of
-from kstore.error_names import error_name
 from kstore.errors import NONE, KafkaStorageError
+from kstore.errors.names import error_name
 from kstore.model import TopicPartition
 from kstore.protocol.api_keys import api_name
 from kstore.protocol.messages.leader_and_isr import LeaderAndIsrResponse

@@ -12,7 +12,7 @@ from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.cluster.zk.configs import ConfigZnodes
 from kstore.cluster.zk.pipeline import pipelined
 from kstore.cluster.zk.znodes import INT32_MAX
-from kstore.config_def import KeyValue
+from kstore.common.config_def import KeyValue
 from kstore.errors import CorruptMetadataError, InvalidConfigError
 from kstore.log.topic_keys import TOPIC_KEYS
 from kstore.server.config.server_config import ServerConfig

@@ -6,13 +6,13 @@ name up again, and repeats the request.
 
 import logging
 
-from kstore._native.network.connection import PENDING, Request
 from kstore.cluster.zk.client_calls import zookeeper_call
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import KafkaError
 from kstore.protocol.schema import Message
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.backends.zookeeper.backend import member_of
 from kstore.server.backends.zookeeper.cluster_member import ClusterMember
+from kstore.server.connections.connection import PENDING, Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, run_for
 

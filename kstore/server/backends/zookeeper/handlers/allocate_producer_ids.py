@@ -5,12 +5,12 @@ KIP-730
 Kafka: KafkaController.allocateProducerIds, AllocateProducerIdsRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.cluster.producer_id_blocks import BLOCK_SIZE
 from kstore.cluster.zk.client_calls import zookeeper_call
 from kstore.errors import KafkaError
 from kstore.protocol.messages.allocate_producer_ids import AllocateProducerIdsRequest, AllocateProducerIdsResponse
 from kstore.server.backends.zookeeper.backend import member_of
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
 

@@ -7,12 +7,12 @@ Kafka: KafkaController.processAlterPartition, AlterPartitionRequest.json
 Every topic that this controller makes has an id, so the versions with topic names are not supported.
 """
 
-from kstore._native.network.connection import Request
 from kstore.cluster.controller.alter_partition import IsrProposal
 from kstore.errors import NONE, KafkaError, UnknownTopicIdError
 from kstore.model import TopicPartition
 from kstore.protocol.messages.alter_partition import AlterPartitionRequest, AlterPartitionResponse
 from kstore.server.backends.zookeeper.backend import member_of
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
 

@@ -5,10 +5,10 @@ KIP-380 broker epochs
 Kafka: KafkaController.doControlledShutdown, ControlledShutdownRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.errors import KafkaError, NotControllerError, StaleControllerEpochError
 from kstore.protocol.messages.controlled_shutdown import ControlledShutdownRequest, ControlledShutdownResponse
 from kstore.server.backends.zookeeper.backend import member_of
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
 

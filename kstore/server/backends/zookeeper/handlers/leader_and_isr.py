@@ -5,13 +5,13 @@ KIP-380 broker epochs, KIP-516 topic ids
 Kafka: KafkaApis.handleLeaderAndIsrRequest, ReplicaManager.becomeLeaderOrFollower, LeaderAndIsrRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.errors import KafkaError, StaleBrokerEpochError, StaleControllerEpochError, UnknownTopicOrPartitionError
 from kstore.model import TopicPartition
 from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest, LeaderAndIsrResponse
 from kstore.server.backends.zookeeper.backend import member_of
 from kstore.server.backends.zookeeper.handlers.addressee import is_addressee, refuse
 from kstore.server.backends.zookeeper.leftover_logs import make_way
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.replication.replica_directories import sync_replica_directories
 from kstore.server.responses.respond import respond_later

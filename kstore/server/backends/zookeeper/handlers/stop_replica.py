@@ -5,7 +5,6 @@ KIP-570 leader epochs
 Kafka: KafkaApis.handleStopReplicaRequest, ReplicaManager.stopReplicas, StopReplicaRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.errors import (
     NONE,
     FencedLeaderEpochError,
@@ -17,6 +16,7 @@ from kstore.model import TopicPartition
 from kstore.protocol.messages.stop_replica import StopReplicaRequest, StopReplicaResponse
 from kstore.server.backends.zookeeper.backend import member_of
 from kstore.server.backends.zookeeper.handlers.addressee import is_addressee, refuse
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.replication.replica_directories import sync_replica_directories
 from kstore.server.responses.respond import respond_later

@@ -4,10 +4,10 @@ API 57, versions 0-2
 Kafka: KafkaController.processFeatureUpdates, UpdateFeaturesRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.errors import InvalidRequestError, KafkaError, NotControllerError
 from kstore.protocol.messages.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
 from kstore.server.access.actions import ALTER_CLUSTER
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 

@@ -5,11 +5,11 @@ KIP-380 broker epochs, KIP-516 topic ids
 Kafka: KafkaApis.handleUpdateMetadataRequest, ZkMetadataCache.updateMetadata, UpdateMetadataRequest.json
 """
 
-from kstore._native.network.connection import Request
 from kstore.errors import StaleBrokerEpochError, StaleControllerEpochError
 from kstore.protocol.messages.update_metadata import UpdateMetadataRequest, UpdateMetadataResponse
 from kstore.server.backends.zookeeper.backend import member_of
 from kstore.server.backends.zookeeper.handlers.addressee import is_addressee, refuse
+from kstore.server.connections.connection import Request
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 

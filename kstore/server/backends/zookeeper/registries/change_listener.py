@@ -17,8 +17,8 @@ from typing import Generic, TypeVar
 from kstore.clock import Clock
 from kstore.cluster.zk.notifications import Notifications, Unread
 from kstore.cluster.zk.session import ZkSession
+from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import CorruptMetadataError, SessionLostError
-from kstore.rate_limited_logger import RateLimitedLogger
 
 log = logging.getLogger(__name__)
 
