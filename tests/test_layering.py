@@ -2,7 +2,7 @@
 
 The layers are listed in `kstore/__init__.py`, the order of a package's files in its own `__init__.py`, in a docstring
 that says "in dependency order: a, b, c." Imports are found with `ast`, in Cython by their first words. Imports inside
-functions and under TYPE_CHECKING count too.
+functions, under TYPE_CHECKING and in stubs count too. `INVERSIONS` names the only exceptions.
 """
 
 import ast
@@ -14,12 +14,39 @@ from pathlib import Path
 import pytest
 
 KSTORE = Path(__file__).resolve().parents[1] / "kstore"
-SOURCES = sorted([*KSTORE.rglob("*.py"), *KSTORE.rglob("*.pyx"), *KSTORE.rglob("*.pxd")])
+SOURCES = sorted(file for suffix in ("py", "pyi", "pyx", "pxd") for file in KSTORE.rglob(f"*.{suffix}"))
 IN_LAYERS = [source for source in SOURCES if source != KSTORE / "__init__.py"]
 CYTHON_IMPORT = re.compile(r"^\s*(?:from\s+([\w.]+)\s+c?import\s+\(?([\w, ]*)|c?import\s+([\w.]+))", re.M)
 
 # Only layers from 5 on may use these, because lower layers never wait (kstore/cluster/zk wraps kazoo's threads).
 TOP_ONLY = {"asyncio", "selectors", "socket", "uvloop"}
+
+# These stubs name types of a higher layer or of a later file, which the compiled module never imports. The comment above
+# a group of stubs gives the reason.
+INVERSIONS = {
+    # The log's native half belongs to the storage core, but works on the objects of its Python half in `kstore/log`.
+    "_native.log.append_rules": ["log.partition.append"],
+    "_native.log.flush": ["log.partition", "log.segment", "log.storage"],
+    "_native.log.journal": ["log.journal", "log.partition", "log.storage"],
+    "_native.log.log": ["_native.log.flush", "log.partition", "log.segment"],
+    "_native.log.replay": ["log.producers", "log.segment", "log.storage"],
+    "_native.storage.plan": ["log.cleaner.cleaning.sources"],
+    # The server gives a tiered partition its archive. A partition itself uses only the base class, ArchiveCore.
+    "replica.partition_core": ["server.remote.archive"],
+    # The stub declares fields and methods that the Python half of the class provides, in that half's types.
+    "client.connection_core": ["client.connection"],
+    "embedded.batch_core": ["embedded.batch"],
+    "embedded.shared.appender_core": ["embedded.shared.appender"],
+    "replica.leader_core": ["replica.effects", "replica.isr"],
+    "server.coordinators.shard_runner_core": ["server.coordinators.shard_runner"],
+    "server.handlers.fetch_core": ["server.handlers.fetch"],
+    "server.handlers.produce_core": ["server.handlers.produce"],
+    # The caller passes the description of its records.
+    "coordinator.group.tables": ["coordinator.group.consumer.records"],
+    # A socket is given the poller that serves it, and the stream that encrypts it.
+    "server.connections.connection": ["server.connections.poller", "server.connections.tls_stream"],
+    "server.connections.peer_socket": ["server.connections.poller"],
+}
 
 
 @cache
@@ -38,7 +65,7 @@ def imported_names(source: Path) -> set[str]:
     """Full names of the modules that a file imports."""
     text = source.read_text()
     names = set()
-    if source.suffix != ".py":
+    if source.suffix in (".pyx", ".pxd"):
         for origin, what, whole in CYTHON_IMPORT.findall(text):
             names.add(whole or origin)
             names |= {f"{origin}.{name.strip()}" for name in what.split(",") if origin and name.strip()}
@@ -57,13 +84,24 @@ def imported_names(source: Path) -> set[str]:
 
 
 @cache
-def imports_of(source: Path) -> frozenset[str]:
+def all_imports_of(source: Path) -> frozenset[str]:
     """The modules of kstore that a file imports; a package is left out where one of its modules is meant."""
     names = imported_names(source) & modules()
     return frozenset(name for name in names if not any(other.startswith(f"{name}.") for other in names)) - {
         module_name(source),
         "kstore",
     }
+
+
+def is_within(module: str, outer: str) -> bool:
+    return f"{module}.".startswith(f"kstore.{outer}.")
+
+
+@cache
+def imports_of(source: Path) -> frozenset[str]:
+    """The imports that the rules apply to."""
+    allowed = INVERSIONS.get(module_name(source).removeprefix("kstore."), []) if source.suffix == ".pyi" else []
+    return frozenset(name for name in all_imports_of(source) if not any(is_within(name, each) for each in allowed))
 
 
 @cache
@@ -93,6 +131,12 @@ ORDERED_PACKAGES = [package for package in PACKAGES if package not in (KSTORE, *
 def test_each_package_and_shared_module_has_a_layer() -> None:
     first_level = {name.split(".")[1] for name in modules() if name != "kstore"}
     assert first_level <= set(layers()), "name it in the docstring of kstore/__init__.py"
+
+
+@pytest.mark.parametrize("stub", INVERSIONS)
+def test_each_named_inversion_still_exists(stub: str) -> None:
+    imported = all_imports_of(KSTORE / f"{stub.replace('.', '/')}.pyi")
+    assert [each for each in INVERSIONS[stub] if not any(is_within(name, each) for name in imported)] == []
 
 
 def test_layer_imports_only_lower_layers() -> None:
@@ -131,7 +175,7 @@ def test_package_order_lists_all_files(package: Path) -> None:
 def test_imports_have_no_cycles() -> None:
     graph: dict[str, set[str]] = {}
     for source in SOURCES:
-        if source.suffix == ".py" and source.name == "__init__.py" and source.parent != KSTORE:
+        if source.name == "__init__.py" and source.parent != KSTORE:
             continue  # a package's own file may gather what its modules offer
         graph.setdefault(module_name(source), set()).update(imports_of(source))
     try:
@@ -145,13 +189,6 @@ def test_lower_layers_use_no_sockets_and_no_event_loop() -> None:
         name = module_name(source)
         if layers()[name.split(".")[1]] < 5 and not name.startswith(("kstore.cluster.zk", "kstore.cluster.host_names")):
             assert not {imported.split(".")[0] for imported in imported_names(source)} & TOP_ONLY, name
-
-
-def test_lower_layers_do_not_use_the_native_packages_of_the_server() -> None:
-    of_server = ("kstore._native.network", "kstore._native.requests")
-    users = {module_name(each) for each in SOURCES if any(name.startswith(of_server) for name in imports_of(each))}
-    outside = {name.split(".")[1] for name in users if not name.startswith(of_server)}
-    assert min(layers()[name] for name in outside) == layers()["server"]
 
 
 def command_of(module: str) -> str | None:

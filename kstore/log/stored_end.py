@@ -10,9 +10,8 @@ import time
 from contextlib import suppress
 from typing import NamedTuple
 
-from kstore._native.storage.file_records import FileRecords
+from kstore._native.storage.file_records import FileRecords, sparse_positions
 from kstore._native.storage.zeros_ahead import PIECE_BYTES
-from kstore.embedded.reading.lookup import sparse_positions
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.dirs.dir_lock import is_locked
 from kstore.log.file_table import (

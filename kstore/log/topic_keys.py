@@ -76,7 +76,7 @@ KEEP_EVERYTHING = {
     "retention.ms": "-1",
 }
 
-# The value of min.insync.replicas in a LogConfig if that key is not set (`effective_min_isr` in leader.pyx).
+# The value of min.insync.replicas in a LogConfig if that key is not set (`effective_min_isr` in log.pyx).
 MIN_ISR_BY_REPLICAS = -1
 
 HOUR_MS = 3_600_000

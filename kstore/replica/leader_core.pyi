@@ -10,8 +10,6 @@ NO_BROKER_EPOCH: int
 HANDOVER_MS: int
 FAILED_LEADER_MS: int
 
-def effective_min_isr(configured: int, replica_count: int) -> int: ...
-
 class HighWatermarkAdvanced:
     def __init__(self, topic_partition: TopicPartition, high_watermark: int) -> None: ...
     @property

@@ -9,7 +9,7 @@ min-isr-commit). The leader's own log end counts at once. A follower's log end i
 cimport cython
 from libc.stdint cimport int32_t, int64_t
 
-from kstore._native.log.log cimport LogAppendInfo, LogCore
+from kstore._native.log.log cimport LogAppendInfo, LogCore, effective_min_isr
 
 from types import MappingProxyType
 
@@ -22,16 +22,6 @@ NO_BROKER_EPOCH = -1
 # responds within moments. One that has failed may stay silent for request.timeout.ms, which is 30 s by default.
 HANDOVER_MS = 1000
 FAILED_LEADER_MS = 30_000
-
-
-cpdef Py_ssize_t effective_min_isr(int64_t configured, Py_ssize_t replica_count) noexcept:
-    """`min.insync.replicas`, limited to the number of replicas (Partition.scala, effectiveMinIsr).
-
-    The default, MIN_ISR_BY_REPLICAS, requires two copies only if the partition can then still spare one replica.
-    """
-    if configured < 0:
-        return 2 if replica_count >= 3 else 1
-    return min(configured, replica_count)
 
 
 @cython.final

@@ -9,6 +9,7 @@ from collections.abc import Collection, Container
 from contextlib import suppress
 
 from kstore._native.log.flush import Scope
+from kstore._native.log.log import effective_min_isr
 from kstore.errors import (
     KafkaError,
     KafkaStorageError,
@@ -41,7 +42,7 @@ from kstore.replica.effects import (
     LogStartAdvanced,
 )
 from kstore.replica.leader import LAG_TIME_MAX_MS, NO_EPOCH, Leader
-from kstore.replica.leader_core import HighWatermarkAdvanced, effective_min_isr
+from kstore.replica.leader_core import HighWatermarkAdvanced
 from kstore.replica.move import NO_MOVE, Move
 from kstore.replica.partition_core import PartitionCore
 from kstore.replica.truncation import restart_at_first_batch, truncation_offset

@@ -22,6 +22,7 @@ LOG_END: str
 HIGH_WATERMARK: str
 TXN_COMMITTED: str
 
+def effective_min_isr(configured: int, replica_count: int) -> int: ...
 def set_change_hook(hook: Callable[[LogCore], object] | None) -> None: ...
 
 class LogAppendInfo:

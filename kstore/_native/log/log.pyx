@@ -73,6 +73,16 @@ cdef str to_log_end = LOG_END, to_stable_offset = TXN_COMMITTED
 cdef object change_hook = None
 
 
+cpdef Py_ssize_t effective_min_isr(int64_t configured, Py_ssize_t replica_count) noexcept:
+    """`min.insync.replicas`, limited to the number of replicas (Partition.scala, effectiveMinIsr).
+
+    The default, MIN_ISR_BY_REPLICAS, requires two copies only if the partition can then still spare one replica.
+    """
+    if configured < 0:
+        return 2 if replica_count >= 3 else 1
+    return min(configured, replica_count)
+
+
 def set_change_hook(hook):
     """Calls `hook(log)` after each append and each move of a high watermark, in all logs. None removes the hook.
 

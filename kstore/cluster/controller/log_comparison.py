@@ -14,11 +14,11 @@ A later leader epoch proves nothing for any other replica, because a later leade
 from collections.abc import Container, Mapping
 from typing import NamedTuple
 
+from kstore._native.log.log import effective_min_isr
 from kstore.cluster.controller.election import elect_unclean
 from kstore.cluster.controller.last_replica_standing import is_restored, isr_integrity, isr_recency
 from kstore.cluster.image import BrokerImage, PartitionImage
 from kstore.log.dirs.lineage import has_same_lineage
-from kstore.replica.leader_core import effective_min_isr
 
 NO_RECORDS, NO_EPOCHS = -1, -2
 

@@ -1,4 +1,4 @@
-"""Finds single records and positions in a `.log` file."""
+"""Finds single records in a `.log` file."""
 
 cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
@@ -21,7 +21,6 @@ from kstore._native.libkstore cimport (
     ks_read_varint32,
     ks_record,
     ks_walk,
-    ks_walk_next,
     ks_walk_start,
     ks_walk_to_offset,
 )
@@ -216,22 +215,3 @@ def find_record(FileRecords records not None, int64_t position, int64_t offset):
     cdef ks_walk walk
     cdef Search search = plain_search(offset, records.version, position, records.size_in_bytes)
     return record_in(records.handle(), records.path, &search, &walk)
-
-
-def sparse_positions(FileRecords records not None, int64_t position, int64_t interval):
-    """(last offset, position) of batches after `position`, at least `interval` bytes apart. It stops at damage."""
-    cdef FileHandle handle = records.handle()
-    cdef ks_walk walk
-    cdef const uint8_t *header
-    cdef int64_t status
-    cdef list entries = []
-    records.start_walk(&walk, handle, position, -1, True)
-    while True:
-        with nogil:
-            status = ks_walk_next(&walk, &header)
-            while status == 1 and walk.position - position < interval:
-                status = ks_walk_next(&walk, &header)
-        if status != 1:
-            return entries
-        position = walk.position
-        entries.append((ks_batch_last_offset(header), position))

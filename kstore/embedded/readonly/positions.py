@@ -8,9 +8,8 @@ truncated or compacted since.
 from bisect import bisect_right
 from contextlib import suppress
 
-from kstore._native.storage.file_records import FileRecords
+from kstore._native.storage.file_records import FileRecords, sparse_positions
 from kstore._native.storage.index import OffsetIndex
-from kstore.embedded.reading.lookup import sparse_positions
 from kstore.embedded.readonly.file_lookup import PositionsCore
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.model import LONG_MAX

@@ -6,6 +6,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 
+from kstore._native.log.log import effective_min_isr
 from kstore.cluster import tiered
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.layered import changed_keys
@@ -24,7 +25,6 @@ from kstore.log.topic_keys import KEEP_EVERYTHING, MIN_ISR_BY_REPLICAS, TOPIC_KE
 from kstore.model import TopicPartition
 from kstore.protocol.schema import Message
 from kstore.replica.effects import SettingsChanged
-from kstore.replica.leader_core import effective_min_isr
 from kstore.replica.manager import ReplicaManager
 from kstore.server.config.describe_config import ConfigEntry, describe_topic
 from kstore.server.config.safe_defaults import with_topic_defaults

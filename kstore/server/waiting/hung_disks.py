@@ -6,9 +6,9 @@ dictionary before it iterates over it.
 
 from collections.abc import Collection, Iterator, Set
 
+from kstore._native.log.log import effective_min_isr
 from kstore.cluster.image import ClusterImage
 from kstore.model import NO_LEADER, TopicPartition
-from kstore.replica.leader_core import effective_min_isr
 from kstore.replica.manager import ReplicaManager
 from kstore.replica.partition import Partition
 from kstore.replica.stalls import DiskState, LoopState, Standing, should_hand_over

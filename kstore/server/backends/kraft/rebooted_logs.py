@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import closing
 from typing import TYPE_CHECKING
 
+from kstore._native.log.log import effective_min_isr
 from kstore.client.broker_client import BrokerClient
 from kstore.cluster.image import PartitionImage
 from kstore.common.isolation import isolated
@@ -30,7 +31,6 @@ from kstore.model import NO_LEADER, ZERO_UUID, TopicPartition
 from kstore.protocol.messages.fetch import FetchResponse
 from kstore.replica.completion_sources import CompletionSources, Peers
 from kstore.replica.fetcher import DENIALS, NOT_READY_ERRORS
-from kstore.replica.leader_core import effective_min_isr
 from kstore.replica.log_completion import complete_log, lacks_committed_records
 from kstore.replica.partition import Partition
 from kstore.replica.peer_questions import FETCH_VERSION, TAIL_RACK, fetch_request, results_in, tail_of
