@@ -8,8 +8,8 @@ if sys.platform not in ("linux", "darwin"):
         "kstore needs Linux or macOS. On Windows, use WSL or the container image: run `docker build -t kstore .` in a "
         "clone, and then `docker run -p 127.0.0.1:9092:9092 kstore` (docs/broker/container.md)."
     )
-if sys.version_info < (3, 11):  # noqa: UP036 - such as the Python that comes with macOS
-    sys.exit("kstore needs Python 3.11 or newer, not " + sys.version.split()[0])
+if sys.version_info < (3, 14):  # such as the Python that comes with macOS
+    sys.exit("kstore needs Python 3.14 or newer, not " + sys.version.split()[0])
 
 import re
 import shutil

@@ -8,7 +8,6 @@ import sys
 import time
 from collections.abc import Callable, Iterable
 from statistics import median
-from typing import TypeVar
 
 # The peer is usually Kafka, or the kstore of another checkout.
 PEER, KSTORE = "peer", "kstore"
@@ -20,15 +19,13 @@ COLD_COMPILER_PART = 0.1
 # A figure is steady when the median of its last runs is within the tolerance of the median of the runs before them.
 STEADY_WINDOW, STEADY_TOLERANCE, MAX_STEADY_RUNS = 3, 0.05, 20
 
-Result = TypeVar("Result")
-
 
 def say(text: str) -> None:
     """Shows the progress. The standard output is reserved for the report."""
     print(f"{time.strftime('%H:%M:%S')} {text}", file=sys.stderr, flush=True)
 
 
-def run_pairs(
+def run_pairs[Result](
     sides: Iterable[str],
     run: Callable[[str], Result],
     rounds: int,

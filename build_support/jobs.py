@@ -6,9 +6,6 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Executor
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
-
-Job = TypeVar("Job")
 
 # Cython and GCC each stay below this for the largest module.
 JOB_BYTES = 512 << 20
@@ -46,7 +43,7 @@ def count_jobs(root: Path = Path("/")) -> int:
     return max(1, min(cores, min(free_bytes(root)) // JOB_BYTES))
 
 
-def run_jobs(pool: Executor, verb: str, run: Callable[[Job], object], jobs: Sequence[Job]) -> None:
+def run_jobs[Job](pool: Executor, verb: str, run: Callable[[Job], object], jobs: Sequence[Job]) -> None:
     """Shows the progress. After an error or Ctrl-C, the jobs that have not started are cancelled."""
     try:
         for done, _ in enumerate(pool.map(run, jobs), 1):

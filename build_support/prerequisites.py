@@ -32,9 +32,10 @@ def has_compiler() -> bool:
 def missing_packages(needs_venv: bool) -> dict[str, tuple[str, str, str]]:
     """Each thing that is missing, with its package for each of the INSTALLERS."""
     missing = {}
-    if sys.version_info < (3, 11):  # noqa: UP036
-        wanted = f"Python 3.11 or newer, not {sys.version.split()[0]} (choose it with `make PYTHON=python3.11`)"
-        missing[wanted] = ("python3.11 python3.11-dev python3.11-venv", "python3.11-devel", "python")
+    if sys.version_info < (3, 14):
+        wanted = f"Python 3.14 or newer, not {sys.version.split()[0]} (choose it with `make PYTHON=python3.14`)."
+        wanted += " Debian 13 and older have no package of it, so take it from conda-forge or pyenv there"
+        missing[wanted] = ("python3.14 python3.14-dev python3.14-venv", "python3.14-devel", "python")
     if not has_compiler():
         compiler = os.environ.get("CC") or sysconfig.get_config_var("CC")
         wanted = f"a compiler for C23, such as GCC 16, with the C library's headers (tried CC={compiler})."

@@ -26,7 +26,7 @@ class Clock(Protocol):
 class ManualClock:
     """A clock that only moves when `advance` is called."""
 
-    def __init__(self, now_ms: "int | datetime" = 1_700_000_000_000) -> None:
+    def __init__(self, now_ms: int | datetime = 1_700_000_000_000) -> None:
         """Creates a clock that shows `now_ms`, which is a datetime or milliseconds since the Unix epoch."""
         from kstore.common.times import timestamp_ms_of  # A broker has no need for it.
 
@@ -41,20 +41,20 @@ class ManualClock:
         """Returns the number of milliseconds by which `advance` has moved the clock so far."""
         return self._monotonic_ms
 
-    def advance(self, milliseconds: "int | timedelta" = 0, *, seconds: int = 0, hours: int = 0, days: int = 0) -> None:
+    def advance(self, milliseconds: int | timedelta = 0, *, seconds: int = 0, hours: int = 0, days: int = 0) -> None:
         """Moves both the wall clock and the monotonic clock forward by the sum of the arguments."""
         milliseconds = _whole(milliseconds) + 1000 * (seconds + 3600 * (hours + 24 * days))
         self._now_ms += milliseconds
         self._monotonic_ms += milliseconds
 
-    def step_wall(self, milliseconds: "int | timedelta") -> None:
+    def step_wall(self, milliseconds: int | timedelta) -> None:
         """Moves only the wall clock, as happens when the system time is set or the machine resumes from suspend. This
         does not affect waits.
         """
         self._now_ms += _whole(milliseconds)
 
 
-def _whole(milliseconds: "int | timedelta") -> int:
+def _whole(milliseconds: int | timedelta) -> int:
     if isinstance(milliseconds, int):
         return milliseconds
     from kstore.common.times import milliseconds_of

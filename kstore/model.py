@@ -6,10 +6,10 @@ URL-safe base64 (Uuid.java).
 
 import os
 from binascii import a2b_base64, b2a_base64
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 # A JSON object: written by kstore, or read and then checked field by field.
-JsonObject: TypeAlias = dict[str, Any]
+type JsonObject = dict[str, Any]
 
 ZERO_UUID = bytes(16)
 LONG_MAX = 2**63 - 1

@@ -14,7 +14,7 @@ import struct
 import threading
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -32,8 +32,6 @@ from kstore.server.config.server_config import ServerConfig
 from kstore.server.network.event_loop import BrokerLoop
 from tests.judge.frames import FramedConnection
 from tests.judge.java import wait_until
-
-Result = TypeVar("Result")
 
 TIMEOUT_S = 30
 # For tests of background flushes, and for those that expect an append to take effect within its turn of the loop.
@@ -260,7 +258,7 @@ class Broker:
         self._clients.append(client)
         return client
 
-    def call(self, do: Callable[[App], Result]) -> Result:
+    def call[Result](self, do: Callable[[App], Result]) -> Result:
         """Calls `do` on the broker's loop, and returns its result."""
 
         async def run() -> Result:
@@ -269,7 +267,7 @@ class Broker:
         assert self._loop is not None
         return asyncio.run_coroutine_threadsafe(run(), self._loop).result(TIMEOUT_S)
 
-    def run(self, begin: Callable[[App], Awaitable[Result]]) -> Result:
+    def run[Result](self, begin: Callable[[App], Awaitable[Result]]) -> Result:
         """Awaits `begin(app)` on the broker's loop, and returns its result."""
 
         async def run() -> Result:

@@ -38,7 +38,7 @@ def refusals_in_cycles() -> set[str]:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
+def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     has_broker = not BROKER_FIXTURES.isdisjoint(getattr(item, "fixturenames", ()))
     if not has_broker or not any(map(item.path.is_relative_to, CHECKED_DIRECTORIES)):
         return (yield)

@@ -59,5 +59,5 @@ def principal(broker: Broker, client: Client) -> str:
 def is_served(client: Client) -> bool:
     try:
         return bool(client.ask(MetadataRequest(topics=[]), 9).brokers)
-    except (ConnectionError, ssl.SSLError):
+    except ConnectionError, ssl.SSLError:
         return False

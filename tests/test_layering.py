@@ -21,8 +21,8 @@ CYTHON_IMPORT = re.compile(r"^\s*(?:from\s+([\w.]+)\s+c?import\s+\(?([\w, ]*)|c?
 # Only layers from 5 on may use these, because lower layers never wait (kstore/cluster/zk wraps kazoo's threads).
 TOP_ONLY = {"asyncio", "selectors", "socket", "uvloop"}
 
-# These stubs name types of a higher layer or of a later file, which the compiled module never imports. The comment above
-# a group of stubs gives the reason.
+# These stubs name types of a higher layer or of a later file, which the compiled module never imports. The comment
+# above a group of stubs gives the reason.
 INVERSIONS = {
     # The log's native half belongs to the storage core, but works on the objects of its Python half in `kstore/log`.
     "_native.log.append_rules": ["log.partition.append"],

@@ -24,7 +24,7 @@ VERSIONS = build_frame(Api.API_VERSIONS, 3, client_software_name="bench", client
 HANDSHAKES = {mechanism: build_frame(Api.SASL_HANDSHAKE, 1, mechanism=mechanism) for mechanism in (PLAIN, SCRAM)}
 
 
-def login_requests(mechanism: str) -> Generator[Frame, Any, None]:
+def login_requests(mechanism: str) -> Generator[Frame, Any]:
     """Yields each request of a new connection, and receives its decoded response."""
     yield VERSIONS
     yield HANDSHAKES[mechanism]

@@ -32,7 +32,7 @@ class Usage(NamedTuple):
     cpu_s: float = 0.0
     compiler_s: float = 0.0
 
-    def since(self, earlier: "Usage") -> "Usage":
+    def since(self, earlier: Usage) -> Usage:
         return Usage(self.cpu_s - earlier.cpu_s, self.compiler_s - earlier.compiler_s)
 
 

@@ -2,9 +2,6 @@
 
 from collections.abc import Mapping
 from importlib.util import find_spec
-from typing import TypeVar
-
-Engine = TypeVar("Engine")
 
 MODULES = {"lmdb": "lmdb", "rocksdict": "rocksdict", "litequeue": "litequeue", "persist-queue": "persistqueue"}
 MISSING = [peer for peer, module in MODULES.items() if find_spec(module) is None]
@@ -14,5 +11,5 @@ def why_missing(*peers: str) -> str:
     return f"not installed: {', '.join(peers)} (pip install -e '.[bench]')"
 
 
-def installed(engines: Mapping[str, Engine]) -> dict[str, Engine]:
+def installed[Engine](engines: Mapping[str, Engine]) -> dict[str, Engine]:
     return {name: engine for name, engine in engines.items() if name not in MISSING}

@@ -72,7 +72,7 @@ def write_log(log: Any, values: list[bytes], batch_records: int) -> None:
             batch.append(value)
 
 
-def parquet_reader(table: "pyarrow.Table", path: str, codec: str, *, is_equal: bool) -> Callable[[], int]:
+def parquet_reader(table: pyarrow.Table, path: str, codec: str, *, is_equal: bool) -> Callable[[], int]:
     parquet.write_table(
         table if is_equal else table.select(["value"]),
         path,

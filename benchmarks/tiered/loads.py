@@ -31,7 +31,7 @@ class Topic(NamedTuple):
     name: str
     partitions: int = 1
 
-    def fill(self, size: float, segment_bytes: int = SEGMENT_BYTES) -> "Topic":
+    def fill(self, size: float, segment_bytes: int = SEGMENT_BYTES) -> Topic:
         configs = {"segment.bytes": str(segment_bytes), "file.delete.delay.ms": "100"}
         with WireClient(self.broker.port) as client:
             create_topic(client, self.name, self.partitions, configs)

@@ -1,6 +1,5 @@
 import builtins
-
-from typing_extensions import Buffer
+from collections.abc import Buffer
 
 class ReadBuffer:
     def __init__(self, buffer: Buffer, position: int = 0, limit: int = -1, *, what: str = "buffer") -> None: ...

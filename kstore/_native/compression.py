@@ -17,8 +17,8 @@ from kstore._native.compression_types import GZIP, LZ4, NONE, SNAPPY, ZSTD
 from kstore.common.late_imports import load
 from kstore.errors import UnsupportedCompressionTypeError
 
-Buffer = bytes | bytearray | memoryview
-Compress = Callable[[Buffer], bytes]
+type Buffer = bytes | bytearray | memoryview
+type Compress = Callable[[Buffer], bytes]
 
 # Kafka's levels when none is configured (CompressionType.java). lz4's "9" means its fast compressor there.
 DEFAULT_LEVELS = {GZIP: -1, LZ4: 9, ZSTD: 3}

@@ -23,12 +23,7 @@ cdef extern from "pythread.h" nogil:
     unsigned long PyThread_get_thread_ident()
     int PyThread_acquire_lock_timed(PyThread_type_lock lock, long long microseconds, int is_interruptible)
 
-cdef extern from *:
-    """
-    #if PY_VERSION_HEX < 0x030D0000
-    #define Py_IsFinalizing _Py_IsFinalizing
-    #endif
-    """
+cdef extern from "Python.h":
     bint Py_IsFinalizing()
 
 from kstore.errors import FrozenThreadError

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from kstore.cluster import host_names
 
@@ -14,10 +14,7 @@ class Closable(Protocol):
     def close(self, reason: str) -> None: ...
 
 
-Opened = TypeVar("Opened", bound=Closable)
-
-
-async def open_any(host: str, open_at: Callable[[str], Coroutine[object, None, Opened]]) -> Opened:
+async def open_any[Opened: Closable](host: str, open_at: Callable[[str], Coroutine[object, None, Opened]]) -> Opened:
     """Raises OSError for a name without addresses, and otherwise the most telling error of `open_at`."""
     last = host_names.last_addresses(host)
     looking_up = host_names.look_up(host)
@@ -52,6 +49,6 @@ def _most_telling(errors: list[BaseException]) -> BaseException:
     return min(errors, key=lambda error: isinstance(error, ConnectionRefusedError | TimeoutError))
 
 
-def _discard(attempt: asyncio.Task[Opened]) -> None:
+def _discard[Opened: Closable](attempt: asyncio.Task[Opened]) -> None:
     if not attempt.cancelled() and attempt.exception() is None:
         attempt.result().close("another address was quicker")

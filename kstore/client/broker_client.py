@@ -19,7 +19,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from struct import Struct
-from typing import TYPE_CHECKING, Self, TypeAlias, cast
+from typing import TYPE_CHECKING, Self, cast
 
 from kstore._native.codec.follower_fetch import FollowerFetchRequest
 from kstore._native.system import calls
@@ -32,7 +32,7 @@ from kstore.cluster.image import BrokerEndpoint
 from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import BrokerUnreachableError, KstoreError, SaslAuthenticationError
 from kstore.errors.frames import drop_frames
-from kstore.protocol.schema import Message, RequestMessage, ResponseType
+from kstore.protocol.schema import Message, RequestMessage
 
 if TYPE_CHECKING:
     from kstore.security.client_security import ClientSecurity
@@ -41,8 +41,8 @@ if TYPE_CHECKING:
 refusals = RateLimitedLogger(logging.getLogger(__name__))
 
 # Listener name -> the TLS and SASL settings for connecting to it, or None for PLAINTEXT.
-FindSecurity: TypeAlias = "Callable[[str], ClientSecurity | None]"
-CurrentSecurity: TypeAlias = "Callable[[], ClientSecurity | None]"
+type FindSecurity = "Callable[[str], ClientSecurity | None]"
+type CurrentSecurity = "Callable[[], ClientSecurity | None]"
 
 # For one address. Includes the TLS handshake, the login and the check of the peer, but not the look-up of the name.
 CONNECT_TIMEOUT_S = 10
@@ -54,7 +54,7 @@ CLOCK_MARGIN_S = 0.02
 DISCARD_UNSENT = Struct("ii").pack(1, 0)
 
 
-AnyRequest = Message | FollowerFetchRequest
+type AnyRequest = Message | FollowerFetchRequest
 
 
 class Series(SeriesCore):
@@ -151,7 +151,7 @@ class Link(asyncio.BufferedProtocol):
         self._transport.write(self.connection.request(request, version))
         return waiting
 
-    async def log_in(self, mechanism: str, login: "Login") -> None:
+    async def log_in(self, mechanism: str, login: Login) -> None:
         """Performs the SASL login.
 
         Raises SaslAuthenticationError or BrokerUnreachableError after it has closed the socket.
@@ -173,7 +173,7 @@ class Link(asyncio.BufferedProtocol):
         """True if a renewal is due, and the broker would refuse it because the user or the mechanism has changed."""
         return self.is_open and self._loop.time() >= self._renewal_due_s and not self._renewal_login(find_security())
 
-    def _renewal_login(self, security: "ClientSecurity | None") -> "tuple[str, Login] | None":
+    def _renewal_login(self, security: ClientSecurity | None) -> tuple[str, Login] | None:
         assert self._login is not None
         mechanism, login = self._login
         if security is None or security.login is None or security.mechanism != mechanism:
@@ -233,7 +233,7 @@ class Link(asyncio.BufferedProtocol):
 
 
 # Connects a link to an address and a port. With a context it uses TLS for the host name. Raises OSError.
-Connect = Callable[[Link, str, int, ssl.SSLContext | None, str], Awaitable[object]]
+type Connect = Callable[[Link, str, int, ssl.SSLContext | None, str], Awaitable[object]]
 
 
 def connect_in_loop(link: Link, address: str, port: int, tls: ssl.SSLContext | None, host: str) -> Awaitable[object]:
@@ -284,7 +284,9 @@ class BrokerClient:
         client._check_peer = check_peer
         return client
 
-    async def ask(self, request: RequestMessage[ResponseType], version: int, *, timeout_ms: int) -> ResponseType:
+    async def ask[ResponseType: Message](
+        self, request: RequestMessage[ResponseType], version: int, *, timeout_ms: int
+    ) -> ResponseType:
         """Sends a request and returns the response. Raises BrokerUnreachableError. A time-out closes the connection,
         because a late response would be taken for the next request's."""
         link = self._link
@@ -416,4 +418,4 @@ class BrokerClient:
 
 
 # Creates the client for a broker id, an endpoint and a client id.
-NewClient = Callable[[int, BrokerEndpoint, str], BrokerClient]
+type NewClient = Callable[[int, BrokerEndpoint, str], BrokerClient]

@@ -3,7 +3,7 @@
 `connection_core.pyx` has the frames, the receive buffer, and the Fetch responses of a follower.
 """
 
-from typing import Any, TypeAlias
+from typing import Any, override
 
 from kstore.client.connection_core import ClientConnectionCore, RequestKind
 from kstore.client.receive_buffer import ReceiveBuffer
@@ -14,7 +14,7 @@ from kstore.protocol.headers import encode_request_header, has_tagged_response_h
 from kstore.protocol.messages import schema
 
 # The message of the response, or FollowerFetchResponse. The type depends on the request.
-Response: TypeAlias = Any
+type Response = Any
 UNKNOWN_VERSION = UnsupportedVersionError.code.to_bytes(2)
 
 
@@ -24,14 +24,17 @@ class ClientConnection(ClientConnectionCore):
     def __init__(self, client_id: str) -> None:
         self.client_id = client_id
 
+    @override
     def request_kind(self, api_key: int, version: int) -> RequestKind:
         header = encode_request_header(api_key, version, 0, self.client_id)
         return RequestKind(api_key, version, header, 5 if has_tagged_response_header(api_key, version) else 4)
 
+    @override
     def refuse_frame(self, prefix: bytes, max_size: int) -> None:
         """Raises InvalidRequestError for a length that is out of range."""
         frame_size(prefix, max_size)
 
+    @override
     def decode(self, api_key: int, version: int, buffer: ReceiveBuffer, position: int, limit: int) -> Response:
         if api_key == Api.API_VERSIONS and memoryview(buffer)[position : position + 2] == UNKNOWN_VERSION:
             version = 0  # KIP-511

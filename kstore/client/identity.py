@@ -13,7 +13,7 @@ from kstore.protocol.messages.api_versions import ApiVersionsRequest
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest
 from kstore.protocol.messages.fetch import FetchRequest
 from kstore.protocol.messages.metadata import MetadataRequest
-from kstore.protocol.schema import RequestMessage, ResponseType
+from kstore.protocol.schema import Message, RequestMessage
 
 API_VERSIONS_VERSION, METADATA_VERSION, DESCRIBE_CONFIGS_VERSION, FETCH_VERSION = 5, 12, 4, 15
 METADATA_TOPIC_ID = (1).to_bytes(16)
@@ -21,11 +21,13 @@ OTHER_CLUSTER = error_codes("INCONSISTENT_CLUSTER_ID")
 
 
 class Ask(Protocol):
-    def __call__(self, request: RequestMessage[ResponseType], version: int, /) -> Awaitable[ResponseType]: ...
+    def __call__[ResponseType: Message](
+        self, request: RequestMessage[ResponseType], version: int, /
+    ) -> Awaitable[ResponseType]: ...
 
 
 # Returns how the peer differs from the node that was meant, or None. Raises BrokerUnreachableError.
-CheckPeer = Callable[[Ask], Awaitable[str | None]]
+type CheckPeer = Callable[[Ask], Awaitable[str | None]]
 
 
 async def check_broker(cluster_id: str, node_id: int, ask: Ask) -> str | None:

@@ -17,7 +17,7 @@ RENEWAL_FRACTION = 0.8
 # A broker refuses a re-authentication that follows another one sooner.
 MIN_RENEWAL_INTERVAL_MS = 1000
 
-LoginResponse = SaslHandshakeResponse | SaslAuthenticateResponse
+type LoginResponse = SaslHandshakeResponse | SaslAuthenticateResponse
 
 
 class BearerClient:

@@ -5,10 +5,7 @@ A copy is a layer of changes over a dictionary that never changes again. A thick
 
 from collections.abc import ItemsView, Iterator, Mapping, MutableMapping, ValuesView
 from enum import Enum
-from typing import Any, Generic, TypeVar
-
-Key = TypeVar("Key")
-Value = TypeVar("Value")
+from typing import Any
 
 # Smaller mappings stay dictionaries, which are faster to read.
 MIN_SHARED = 512
@@ -19,7 +16,7 @@ class Removed(Enum):
     REMOVED = None
 
 
-class Layered(MutableMapping[Key, Value], Generic[Key, Value]):
+class Layered[Key, Value](MutableMapping[Key, Value]):
     __slots__ = ("base", "layer", "merged_layer", "size")
 
     def __init__(self, base: Mapping[Key, Value], layer: dict[Key, Value | Removed], size: int) -> None:
@@ -76,7 +73,7 @@ class Layered(MutableMapping[Key, Value], Generic[Key, Value]):
         return merged
 
 
-def copy_of(mapping: Mapping[Key, Value]) -> MutableMapping[Key, Value]:
+def copy_of[Key, Value](mapping: Mapping[Key, Value]) -> MutableMapping[Key, Value]:
     """A copy that may be changed. `mapping` must not change afterwards."""
     if not isinstance(mapping, Layered):
         return dict(mapping) if len(mapping) < MIN_SHARED else Layered(mapping, {}, len(mapping))
@@ -88,7 +85,7 @@ def copy_of(mapping: Mapping[Key, Value]) -> MutableMapping[Key, Value]:
     return copy
 
 
-def changed_keys(before: Mapping[Key, Value], after: Mapping[Key, Value]) -> list[Key]:
+def changed_keys[Key, Value](before: Mapping[Key, Value], after: Mapping[Key, Value]) -> list[Key]:
     """The keys that were added or removed, or whose value is another object. Shared entries are not visited."""
     if before is after:
         return []
@@ -101,9 +98,9 @@ def changed_keys(before: Mapping[Key, Value], after: Mapping[Key, Value]) -> lis
     return [key for key in keys if before.get(key) is not after.get(key)]
 
 
-def _flat(mapping: Mapping[Key, Value]) -> Mapping[Key, Value]:
+def _flat[Key, Value](mapping: Mapping[Key, Value]) -> Mapping[Key, Value]:
     return mapping.merged() if isinstance(mapping, Layered) else mapping
 
 
-def _different_keys(old: Mapping[Key, object], new: Mapping[Key, object]) -> list[Key]:
+def _different_keys[Key](old: Mapping[Key, object], new: Mapping[Key, object]) -> list[Key]:
     return [key for key in {**old, **new} if old.get(key) is not new.get(key)]

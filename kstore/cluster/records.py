@@ -8,7 +8,7 @@ all after AbortTransaction (KIP-868).
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, MutableMapping
 from enum import Enum, auto
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any
 
 from kstore.cluster.image import (
     METADATA_VERSION,
@@ -23,7 +23,7 @@ from kstore.errors import CorruptRecordError, InvalidRequestError
 from kstore.model import TopicPartition
 from kstore.protocol.messages import metadata_records as kinds
 from kstore.protocol.messages.metadata_records import decode_record, encode_record
-from kstore.protocol.schema import Message, MessageKind, MessageStruct
+from kstore.protocol.schema import Message, MessageStruct
 
 # Kafka 3.9 and 4.x support 3.9-IV0. 4.4-IV2 is the newest version whose records kstore knows (MetadataVersion.java).
 METADATA_VERSION_39 = 21
@@ -42,7 +42,7 @@ def record_version(message: Message, metadata_version: int) -> int:
     return 0
 
 
-Effect: TypeAlias = "Callable[[ImageBuilder, MessageStruct, bytes | memoryview | None], None]"
+type Effect = "Callable[[ImageBuilder, MessageStruct, bytes | memoryview | None], None]"
 
 
 def encode_at_level(message: Message, metadata_version: int) -> bytes:
@@ -64,11 +64,7 @@ def encode_at_level(message: Message, metadata_version: int) -> bytes:
         raise InvalidRequestError(f"{type(message).__name__}: {error}") from error
 
 
-Key = TypeVar("Key")
-Value = TypeVar("Value")
-
-
-class _Table(Generic[Key, Value]):
+class _Table[Key, Value]:
     """A mapping of the previous image, which is copied at its first change. So its identity shows a change."""
 
     def __init__(self, previous: Mapping[Key, Value]) -> None:
@@ -321,7 +317,7 @@ class KeptEffect(Enum):
 
 
 # The kind of the entity and its key, such as ("broker", 1).
-Entity = tuple[Hashable, ...]
+type Entity = tuple[Hashable, ...]
 
 # Record type -> its entity, and the record's effect on the kept records of that entity.
 KEPT: dict[int, tuple[Callable[[MessageStruct], Entity], KeptEffect]] = {
@@ -356,7 +352,9 @@ KEPT: dict[int, tuple[Callable[[MessageStruct], Entity], KeptEffect]] = {
 }
 
 
-def kept_records(image: ClusterImage, wanted_kind: str, record_type: type[MessageKind]) -> Iterator[MessageKind]:
+def kept_records[MessageKind: Message](
+    image: ClusterImage, wanted_kind: str, record_type: type[MessageKind]
+) -> Iterator[MessageKind]:
     """Decodes the kept records of one kind of entity."""
     for (kind, *_), values in image.kept.items():
         if kind == wanted_kind:

@@ -15,15 +15,15 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import lru_cache
 from string import whitespace
-from typing import Any, NamedTuple, TypeAlias, cast
+from typing import Any, NamedTuple, cast
 
 from kstore.common.late_imports import load
 from kstore.errors import InvalidConfigError
 from kstore.errors.kafka_words import worded
 
-ConfigValue: TypeAlias = str | int | float | bool | list[str] | None
+type ConfigValue = str | int | float | bool | list[str] | None
 # The value of a known key. The key fixes its type, which type checkers cannot see.
-KeyValue: TypeAlias = Any
+type KeyValue = Any
 
 # The characters that Java's String.trim removes: all up to U+0020. Python's strip would also remove the spaces of other
 # scripts.

@@ -104,7 +104,7 @@ def _read_cells(
     # The header shows whether spaces after a delimiter, and before it, are only for the eye.
     is_padded = 0 < count == bare_header.count(f"{delimiter} ")
     is_aligned = is_padded and f" {delimiter}" in bare_header
-    # The lines of the present row, because the module csv of Python 3.11 does not tell which cells had quotes.
+    # The lines of the present row. The module csv does not tell which cells had quotes, and those keep their spaces.
     taken: list[str] = []
 
     def take() -> Iterator[str]:

@@ -23,9 +23,9 @@ FORK_WAIT_S = 10
 _lock = RLock()
 _loaded: set[str] = set()
 # The calls that take and release each lock of `hold_across_forks`.
-_other_locks: "list[tuple[Callable[[], object], Callable[[], object]]]" = []
+_other_locks: list[tuple[Callable[[], object], Callable[[], object]]] = []
 # The calls that release the locks of each thread that is forking.
-_releases: "dict[int, list[Callable[[], object]]]" = {}
+_releases: dict[int, list[Callable[[], object]]] = {}
 # The S3 client does not survive a fork. The program may have used it before `client/stores/s3.py` is loaded.
 has_inherited_obstore = False
 
@@ -50,7 +50,7 @@ def load(*names: str) -> None:
         _loaded.update(names)
 
 
-def hold_across_forks(hold: "Callable[[], object]", let_go: "Callable[[], object]") -> None:
+def hold_across_forks(hold: Callable[[], object], let_go: Callable[[], object]) -> None:
     """For the lock of a module that may be loaded while a fork waits, which is too late for a hook of its own."""
     _other_locks.append((hold, let_go))
     os.register_at_fork(before=_before_fork)

@@ -1,13 +1,11 @@
 """Work on many partitions or records as a generator, which yields wherever its caller may pause."""
 
 from collections.abc import Generator
-from typing import TypeAlias, TypeVar
 
-Value = TypeVar("Value")
-Steps: TypeAlias = Generator[None, None, Value]
+type Steps[Value] = Generator[None, None, Value]
 
 
-def finish(steps: Steps[Value]) -> Value:
+def finish[Value](steps: Steps[Value]) -> Value:
     """Runs all steps without a pause, and returns their result."""
     try:
         while True:

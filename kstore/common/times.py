@@ -7,12 +7,12 @@ import sys
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 from operator import index
-from typing import TypeAlias, cast
+from typing import cast
 
-Time: TypeAlias = int | datetime
+type Time = int | datetime
 """A point in time: milliseconds since the Unix epoch, or a datetime. A datetime without a time zone is local time,
 as in `datetime.timestamp`."""
-Duration: TypeAlias = float | timedelta
+type Duration = float | timedelta
 """A length of time: a timedelta, or a number in the unit that the argument's name ends with. For example,
 `timeout_s` is in seconds and `linger_ms` is in milliseconds."""
 

@@ -25,7 +25,7 @@ from collections import deque
 from collections.abc import Callable, Generator
 from contextlib import suppress
 from types import TracebackType
-from typing import Any, Self
+from typing import Any, Self, override
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.builder import BatchBuilder
@@ -75,7 +75,7 @@ class Pending(PendingCore):
 
     __slots__ = ()
 
-    _batch: "Batch"
+    _batch: Batch
     _filling: Filling
 
     def done(self) -> bool:
@@ -185,6 +185,7 @@ class Batch(BatchCore):
     def _is_in_writer(self) -> bool:
         return threading.current_thread() in (self._writer, self._helper)
 
+    @override
     def _check_size(self, alone: BatchBuilder) -> None:
         size = alone.estimated_size if self._encoder.compression == NONE else len(alone.build())
         if size > self._largest_batch:
@@ -192,10 +193,12 @@ class Batch(BatchCore):
                 f"a record makes a batch of {size} bytes, but the limit is {self._largest_batch}"
             )
 
+    @override
     def _check_record(self, rules: AppendRules, alone: BatchBuilder, now_ms: int) -> None:
         self._check()
         rules.check_each_record(RecordBatch(alone.build()), now_ms)
 
+    @override
     def _add_rarely(self, filling: Filling, full: Filling | None) -> bool:
         if self._is_green:
             return uninterrupted(self._add_and_write, filling, full)
@@ -206,6 +209,7 @@ class Batch(BatchCore):
         self._write_if_no_writer()
         return is_added
 
+    @override
     def _write_if_no_writer(self) -> None:
         if self._has_no_writer():
             for each in self._guard.run_locked(list, self._unwritten):

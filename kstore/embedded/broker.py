@@ -113,7 +113,7 @@ class Broker(Closable):
         return {name: len(topic.partitions) for name, topic in sorted(image.topics.items())}
 
     def create(
-        self, topic: str, *, partitions: int | None = None, exist_ok: bool = False, **options: "Unpack[LogOptions]"
+        self, topic: str, *, partitions: int | None = None, exist_ok: bool = False, **options: Unpack[LogOptions]
     ) -> None:
         """Creates a topic, by default with one partition.
 

@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
 from contextlib import suppress
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 import uvloop
 
@@ -44,7 +44,6 @@ from kstore.server.waiting.purgatory_core import FetchPurgatory
 
 logger = logging.getLogger(__name__)
 
-Result = TypeVar("Result")
 
 # Timeout of a wait without a limit.
 FOR_EVER_MS = 10 * 365 * 24 * 60 * 60 * 1000
@@ -55,7 +54,7 @@ CALLS_END_S = 5.0
 WORK_THREADS = 32
 
 
-class _Call(Generic[Result]):
+class _Call[Result]:
     """A function that the loop calls. The calling thread waits until `arrived` is released."""
 
     __slots__ = ("_function", "arrived", "error", "result")
@@ -125,7 +124,7 @@ class BrokerHost(Guard):
         self._stopped(self._error)
         # Run the calls that were made before.
         self._loop.run_until_complete(sleep(0))
-        self._workers.shutdown()  # The loop would start a thread for it, which Python 3.12 refuses in an exit hook.
+        self._workers.shutdown()  # The loop would start another thread for this.
         self._loop.close()
         if not hasattr(self, "app"):
             started()
@@ -177,14 +176,14 @@ class BrokerHost(Guard):
 
         return self.run_locked(call_soon)
 
-    def call_step(self, function: Callable[[], Result]) -> Result:
+    def call_step[Result](self, function: Callable[[], Result]) -> Result:
         return self.call_locked(function)
 
-    def call_change(self, function: Callable[[], Result]) -> Result:
+    def call_change[Result](self, function: Callable[[], Result]) -> Result:
         """No signal handler runs in the broker's thread."""
         return self.call_locked(function)
 
-    def call_locked(self, function: Callable[[], Result]) -> Result:
+    def call_locked[Result](self, function: Callable[[], Result]) -> Result:
         if threading.current_thread() is self._thread:
             return function()
         call = _Call(function)
@@ -198,15 +197,15 @@ class BrokerHost(Guard):
                 call.error = None  # A cycle through the traceback would keep the caller's read and its hold.
         return cast("Result", call.result)
 
-    def run(self, coroutine: Coroutine[object, None, Result]) -> Result:
+    def run[Result](self, coroutine: Coroutine[object, None, Result]) -> Result:
         """Runs a coroutine in the loop and returns its result. Raises ClosedError if the broker is closed meanwhile."""
         ended = Wakeup()
 
-        def on_done(call: "Future[Result]") -> None:
+        def on_done(call: Future[Result]) -> None:
             self._calls.discard(call)
             ended.set()
 
-        def begin() -> "Future[Result]":
+        def begin() -> Future[Result]:
             if self.refusal is not None:
                 coroutine.close()
                 self.refuse()

@@ -68,7 +68,7 @@ class Compacting:
         failure.__cause__ = error
         return failure
 
-    def take(self) -> "CleaningWork | None":
+    def take(self) -> CleaningWork | None:
         """The next cleaning. None at the end, and after an `error`."""
         self._check()
         log, last = self._partition.log, self._work

@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from time import monotonic
-from typing import Protocol, TypeVar
+from typing import Protocol, override
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
@@ -51,9 +51,8 @@ from kstore.replica.partition import Partition
 
 logger = logging.getLogger(__name__)
 
-Result = TypeVar("Result")
 # The arguments `is_visible` and `arrived` of `Host.watch`.
-Watcher = tuple[Callable[[], bool], Callable[[], object]]
+type Watcher = tuple[Callable[[], bool], Callable[[], object]]
 
 
 class Host(Protocol):
@@ -69,7 +68,7 @@ class Host(Protocol):
     def check_partition(self, partition: Partition) -> None:
         """Raises ClosedError, or the error for a partition that was deleted."""
 
-    def run_unlocked(self, function: Callable[..., Result], *arguments: object) -> Result: ...
+    def run_unlocked[Result](self, function: Callable[..., Result], *arguments: object) -> Result: ...
     def append(
         self,
         partition: Partition,
@@ -89,17 +88,17 @@ class Host(Protocol):
     def find_record(self, partition: Partition, offset: int, place: Place | None = None) -> Record | None:
         """The record with `offset`, if it can be found quickly. None says nothing about the reason."""
 
-    def call_locked(self, function: Callable[[], Result]) -> Result:
+    def call_locked[Result](self, function: Callable[[], Result]) -> Result:
         """Calls `function` while no other thread uses the partitions, and returns its result. It only reads fields.
 
         Each `call_` method is the monitor's `run_` method of the same name, except that a closed host refuses it, and
         that a broker runs the function in its own thread.
         """
 
-    def call_step(self, function: Callable[[], Result]) -> Result:
+    def call_step[Result](self, function: Callable[[], Result]) -> Result:
         """As `call_locked`, for a function that reads files."""
 
-    def call_change(self, function: Callable[[], Result]) -> Result:
+    def call_change[Result](self, function: Callable[[], Result]) -> Result:
         """As `call_locked`, for a function that changes a log."""
 
     def run_to_end(self, function: Callable[[], object]) -> None:
@@ -157,7 +156,7 @@ def wait_for_record(
             return False
 
 
-def read_with_warmup(do: Callable[[bool], Result]) -> Result:
+def read_with_warmup[Result](do: Callable[[bool], Result]) -> Result:
     """Calls `do(wait)` and returns its result. `do(True)` may read from the disk, while other threads wait.
 
     Therefore this thread first reads missing pages into the page cache, without the lock. Only the last attempt has
@@ -229,6 +228,7 @@ class LocalHost(HostCore, Tending):
 
     # --- use ---
 
+    @override
     def check_partition(self, partition: Partition) -> None:
         """Raises ClosedError, or UnknownTopicOrPartitionError if the partition was deleted."""
         self.check()
@@ -241,6 +241,7 @@ class LocalHost(HostCore, Tending):
             self.flush(partition, info.last_offset + 1)
         return info
 
+    @override
     def _append_rarely(
         self,
         partition: Partition,
@@ -285,12 +286,13 @@ class LocalHost(HostCore, Tending):
     def truncate(self, truncation: Truncation) -> None:
         self.call_change(truncation.run_alone)
 
-    def call_locked(self, function: Callable[[], Result]) -> Result:
+    def call_locked[Result](self, function: Callable[[], Result]) -> Result:
         return self.run_locked(self._call_if_open, function)
 
-    def call_step(self, function: Callable[[], Result]) -> Result:
+    def call_step[Result](self, function: Callable[[], Result]) -> Result:
         return self.run_step(self._call_if_open, function)
 
+    @override
     def flush(self, partition: Partition, end_offset: int | None = None) -> None:
         """Makes the records below `end_offset` durable, by default all. Calls during an fsync share the next one."""
         log = partition.log
@@ -400,6 +402,7 @@ class LocalHost(HostCore, Tending):
             if not self._watchers[key]:
                 del self._watchers[key]
 
+    @override
     def _call_watchers(self, partition: Partition, only: Sequence[Watcher] = (), *, all_of_them: bool = False) -> None:
         """Calls the watchers whose record is visible, or all if the partition is closed. The lock is held."""
         key = partition.topic_partition

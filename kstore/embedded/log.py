@@ -16,7 +16,7 @@ import os
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack
 from functools import partial
-from typing import TYPE_CHECKING, Literal, NoReturn, cast, overload
+from typing import TYPE_CHECKING, Literal, NoReturn, cast, overload, override
 from weakref import ref
 
 from kstore._native.batches.builder import BatchBuilder
@@ -81,7 +81,7 @@ class Log(WritableLog):
         compression: int,
         level: int | None = None,
         close: Callable[[], object] | None = None,
-        siblings: "OpenLogs | None" = None,
+        siblings: OpenLogs | None = None,
     ) -> None:
         QueueSource.__init__(self, partition.topic_partition)
         # `_host` is replaced when the log is closed, at any moment. `_owner` stays.
@@ -109,8 +109,8 @@ class Log(WritableLog):
         background: bool = True,
         wait_s: Duration | None = 0,
         delete_finished: Reader | Iterable[Reader] | None = None,
-        **options: "Unpack[LogOptions]",
-    ) -> "Log": ...
+        **options: Unpack[LogOptions],
+    ) -> Log: ...
     @overload
     @classmethod
     def open(
@@ -126,11 +126,11 @@ class Log(WritableLog):
         background: bool = True,
         wait_s: Duration | None = 0,
         delete_finished: Reader | Iterable[Reader] | None = None,
-        **options: "Unpack[LogOptions]",
-    ) -> "SharedLog": ...
+        **options: Unpack[LogOptions],
+    ) -> SharedLog: ...
     @overload
     @classmethod
-    def open(cls, path: str | os.PathLike[str], *, readonly: Literal[True]) -> "ReadonlyLog": ...
+    def open(cls, path: str | os.PathLike[str], *, readonly: Literal[True]) -> ReadonlyLog: ...
 
     @classmethod
     def open(
@@ -146,8 +146,8 @@ class Log(WritableLog):
         background: bool = True,
         wait_s: Duration | None = 0,
         delete_finished: Reader | Iterable[Reader] | None = None,
-        **options: "Unpack[LogOptions]",
-    ) -> "Log | SharedLog | ReadonlyLog":
+        **options: Unpack[LogOptions],
+    ) -> Log | SharedLog | ReadonlyLog:
         """Opens the log in the directory `path`, and creates it if it does not exist. With the path ":memory:", the log
         is kept in memory until it is closed.
 
@@ -199,7 +199,7 @@ class Log(WritableLog):
 
             import_cleaner()  # Any process may have to trim the records that another one has deleted.
 
-        def open_log(undo: ExitStack) -> "Log | SharedLog":
+        def open_log(undo: ExitStack) -> Log | SharedLog:
             if shared:
                 member = open_shared(path, values, readers, undo, clock=clock, background=background)
                 return SharedLog(member, own_codec, compression_level)._delete_after(readers, member, background)
@@ -255,6 +255,7 @@ class Log(WritableLog):
 
     # --- writing ---
 
+    @override
     def _append_batch(self, data: bytearray, now_ms: int, expected_offset: int | None, builder: BatchBuilder) -> int:
         return self._host.append(self._partition, data, now_ms, expected_offset, builder).first_offset
 
@@ -360,6 +361,7 @@ class Log(WritableLog):
             raise NotCachedError(f"{records} is not in the page cache")
         return records
 
+    @override
     def _find_record(self, offset: int, place: Place | None = None) -> Record | None:
         return self._host.find_record(self._partition, offset, place)
 

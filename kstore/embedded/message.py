@@ -1,19 +1,14 @@
 """Messages to append: a value with an optional key, headers and timestamp."""
 
-from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from collections.abc import Buffer, Iterable, Mapping
+from typing import NamedTuple
 
 from kstore.common.times import Time
 
-if TYPE_CHECKING:
-    from typing_extensions import Buffer
-else:
-    Buffer = bytes | bytearray | memoryview
-
-Data: TypeAlias = Buffer | str | None
+type Data = Buffer | str | None
 """A key, a value, or the value of a header. A buffer, such as bytes, is stored as it is, a str is stored as UTF-8,
 and None is stored as null."""
-Headers: TypeAlias = Mapping[str, Data] | Iterable[tuple[str, Data]]
+type Headers = Mapping[str, Data] | Iterable[tuple[str, Data]]
 """The headers of a record, as a mapping or as (name, value) pairs. Use pairs if a name occurs more than once."""
 
 

@@ -9,7 +9,7 @@ import logging
 import os
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
-from typing import TYPE_CHECKING, TypeAlias, TypedDict
+from typing import TYPE_CHECKING, TypedDict
 
 from kstore._native.compression_types import COMPRESSION_NAMES
 from kstore.common.config_def import ConfigValue
@@ -28,9 +28,9 @@ KEEP = {"cleanup.policy": "delete", "retention.bytes": "-1", "retention.ms": "-1
 # A retention limit gets a warning if a segment may be more than so many times as large, or as old.
 SEGMENT_FACTOR = 8
 
-OptionValue = str | int | float | bool | timedelta | Sequence[str]
+type OptionValue = str | int | float | bool | timedelta | Sequence[str]
 """The value of a topic option. A timedelta is accepted for options whose names end with `_ms`."""
-Reader: TypeAlias = str | os.PathLike[str]
+type Reader = str | os.PathLike[str]
 """Identifies a queue or a cursor, by its name or by the path of its file. A str counts as a path if it contains a
 slash."""
 
@@ -157,7 +157,7 @@ def _suggestion(name: str) -> str:
 
 
 def require_options(
-    image: "ClusterImage",
+    image: ClusterImage,
     topic: str,
     partitions: int | None,
     options: Mapping[str, OptionValue],

@@ -220,7 +220,7 @@ class LogStore(Closable):
         durable: bool = True,
         clock: Clock | None = None,
         background: bool = True,
-    ) -> "LogStore": ...
+    ) -> LogStore: ...
     @overload
     @classmethod
     def open(
@@ -230,7 +230,7 @@ class LogStore(Closable):
         readonly: Literal[True],
         endpoint: str | None = None,
         region: str | None = None,
-    ) -> "ReadonlyStore": ...
+    ) -> ReadonlyStore: ...
 
     @classmethod
     def open(
@@ -243,7 +243,7 @@ class LogStore(Closable):
         background: bool = True,
         endpoint: str | None = None,
         region: str | None = None,
-    ) -> "LogStore | ReadonlyStore":
+    ) -> LogStore | ReadonlyStore:
         """Opens the store in the directory `path`, and creates it if it does not exist. With the path ":memory:", the
         store is kept in memory.
 
@@ -274,7 +274,7 @@ class LogStore(Closable):
                 raise ValueError("there is nothing to read in a new store in memory")
             return ReadonlyStore(expand_home(path))
 
-        def open_store(undo: ExitStack) -> "LogStore":
+        def open_store(undo: ExitStack) -> LogStore:
             directory = take(undo, memory_directory, discard) if path == MEMORY else expand_home(path)
             name = f"the store in {directory}"
             is_durable = durable and path != MEMORY
@@ -300,7 +300,7 @@ class LogStore(Closable):
         return iter(self.topics)
 
     def create(
-        self, topic: str, *, partitions: int | None = None, exist_ok: bool = False, **options: "Unpack[LogOptions]"
+        self, topic: str, *, partitions: int | None = None, exist_ok: bool = False, **options: Unpack[LogOptions]
     ) -> None:
         """Creates a topic, by default with one partition, and makes the change durable.
 
@@ -325,7 +325,7 @@ class LogStore(Closable):
         self._host.change(decide)
         self._check_retention(topic, options)
 
-    def configure(self, topic: str, **options: "Unpack[LogOptions]") -> None:
+    def configure(self, topic: str, **options: Unpack[LogOptions]) -> None:
         """Changes the given options of a topic, and leaves its other options as they are.
 
         Raises UnknownTopicOrPartitionError if the topic does not exist, and InvalidConfigError for an invalid option.
@@ -346,7 +346,7 @@ class LogStore(Closable):
         self._host.change(decide)
         self._check_retention(topic, options)
 
-    def _check_retention(self, topic: str, options: "LogOptions") -> None:
+    def _check_retention(self, topic: str, options: LogOptions) -> None:
         if any(name.startswith(("retention", "segment", "cleanup")) for name in options):
             with suppress(KstoreError):  # The change has been made, even if the partition is offline.
                 warn_of_large_segments(f"topic {topic}", self.log(topic)._config)

@@ -7,7 +7,7 @@ One thread at a time does it: the background thread, or a thread of the program 
 import logging
 import weakref
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import TYPE_CHECKING, Protocol
 
 from kstore._native.monitor import Monitor
 from kstore.clock import Clock
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 _rarely = RateLimitedLogger(logger, seconds=24 * 3600)
 
-Result = TypeVar("Result")
 
 # Interval of the background work, which is the precision of flush.ms, retention and checkpoints.
 MAINTENANCE_INTERVAL_S = 1.0
@@ -102,7 +101,7 @@ class Tending(Guard):
             self._do_due_work()
             self._clean_all(take, self._should_background_leave if is_background else _never)
 
-        def take() -> "CleaningWork | None":
+        def take() -> CleaningWork | None:
             if not self.logs.has_cleaner:
                 return None
             return self.logs.cleaner.take(self.clock.now_ms(), self.clock.monotonic_ms(), only_with_max_lag=is_limited)
@@ -137,14 +136,14 @@ class Tending(Guard):
         """Does the work that is due, without compaction, which may take long. This also starts the intervals."""
         self._as_tender(self._do_due_work)
 
-    def _as_tender(self, function: Callable[[], Result]) -> Result:
+    def _as_tender[Result](self, function: Callable[[], Result]) -> Result:
         self.check_not_in_step()
         return self.run_unlocked(self._tender.run_locked, function)
 
-    def call_change(self, function: Callable[[], Result]) -> Result:
+    def call_change[Result](self, function: Callable[[], Result]) -> Result:
         return self.run_change(self._call_if_open, function)
 
-    def _call_if_open(self, function: Callable[[], Result]) -> Result:
+    def _call_if_open[Result](self, function: Callable[[], Result]) -> Result:
         self.check()
         return function()
 
@@ -203,7 +202,7 @@ class Tending(Guard):
             raise error
         self.call_change(lambda: self._do(compacting.finish()))
 
-    def _clean_all(self, take: "Callable[[], CleaningWork | None]", should_leave: Callable[[], bool] = _never) -> None:
+    def _clean_all(self, take: Callable[[], CleaningWork | None], should_leave: Callable[[], bool] = _never) -> None:
         while not should_leave() and (work := self.call_change(lambda: self._take_cleaning(take))) is not None:
             interrupt = self.call_change(self._clean_slice)
             if interrupt is not None:
@@ -214,7 +213,7 @@ class Tending(Guard):
     def on_exit(self) -> None:
         self.notify_all()
 
-    def _take_cleaning(self, take: "Callable[[], CleaningWork | None]") -> "CleaningWork | None":
+    def _take_cleaning(self, take: Callable[[], CleaningWork | None]) -> CleaningWork | None:
         if self._cleaning is None:
             self._cleaning = take()
         return self._cleaning

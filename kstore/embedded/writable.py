@@ -45,7 +45,7 @@ WARNING_BYTES = 1024 * 1024
 REST_FACTOR = 50
 
 # (batch, now_ms, expected_offset, its builder) -> its first offset
-AppendBatch = Callable[[bytearray, int, int | None, BatchBuilder], int]
+type AppendBatch = Callable[[bytearray, int, int | None, BatchBuilder], int]
 
 
 class UnflushedWrites(NamedTuple):
@@ -68,7 +68,7 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
     """`LogCallsCore` has `append` and `log[offset]`."""
 
     # The option `delete_finished`.
-    _readers: "NamedReaders | None" = None
+    _readers: NamedReaders | None = None
     _deletes_at_close = False
     _next_look_s = 0.0
 
@@ -238,7 +238,7 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         offset = self._finished_offset(named, self.start_offset + 1)
         return self.start_offset if offset is None else self._delete_before(offset)
 
-    def _finished_offset(self, readers: "NamedReaders", least: int) -> int | None:
+    def _finished_offset(self, readers: NamedReaders, least: int) -> int | None:
         if not self._may_delete_finished():
             return None
         return readers.finished_offset(self, least=least, warning_bytes=min(WARNING_BYTES, self._config.segment_bytes))
@@ -253,7 +253,7 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         _rarely.log(self.path, logging.WARNING, line, self.path)
         return False
 
-    def _delete_after(self, readers: "NamedReaders | None", host: Background, background: bool) -> Self:
+    def _delete_after(self, readers: NamedReaders | None, host: Background, background: bool) -> Self:
         if readers is not None:
             self._readers, self._deletes_at_close, reference = readers, background, ref(self)
             host.before_background_work = lambda: (log := reference()) and log._free_segments(readers)
@@ -263,7 +263,7 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
                     host.tend(is_background=True)
         return self
 
-    def _free_segments(self, readers: "NamedReaders") -> bool:
+    def _free_segments(self, readers: NamedReaders) -> bool:
         """True after a deletion. That takes fsyncs, so it waits for a whole segment unless the disk is nearly full."""
         disk, began_s = FileSystemSize(self.path), thread_time()
         with suppress(ClosedError):

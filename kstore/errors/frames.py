@@ -5,12 +5,8 @@ the exception in a variable, only the garbage collector frees them. But the coll
 a few hundred refusals of large requests would fill the memory before it runs.
 """
 
-from typing import TypeVar
 
-Error = TypeVar("Error", bound=BaseException)
-
-
-def drop_frames(error: Error) -> Error:
+def drop_frames[Error: BaseException](error: Error) -> Error:
     """Returns `error` without its traceback, and without the errors that led to it, which have their own."""
     error.__traceback__ = error.__context__ = error.__cause__ = None
     return error

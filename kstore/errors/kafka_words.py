@@ -5,12 +5,8 @@
 The library and the commands show only the explanation in the parentheses, which is `str(error)`.
 """
 
-from typing import TypeVar
-
 from kstore import errors
 from kstore.errors import KafkaError
-
-Error = TypeVar("Error", bound=KafkaError)
 
 SEPARATOR = " (kstore: "
 # Kafka's words may quote a value of any length.
@@ -35,7 +31,7 @@ DEFAULT_WORDS = {
 }
 
 
-def worded(error: Error, kafka_words: str | None) -> Error:
+def worded[Error: KafkaError](error: Error, kafka_words: str | None) -> Error:
     """Returns `error`, with the message that Kafka sends in this case."""
     vars(error)["kafka_words"] = kafka_words
     return error

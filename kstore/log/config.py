@@ -30,7 +30,7 @@ COMPRESSION_IDS = {
 }
 
 
-def _fields(values: "Mapping[str, ConfigValue]") -> dict[str, Any]:
+def _fields(values: Mapping[str, ConfigValue]) -> dict[str, Any]:
     return {name.replace(".", "_"): tuple(each) if isinstance(each, list) else each for name, each in values.items()}
 
 
@@ -161,14 +161,14 @@ class LogConfig(NamedTuple):
         return self.message_timestamp_difference_max_ms
 
     @classmethod
-    def from_values(cls, values: "Mapping[str, ConfigValue]") -> "LogConfig":
+    def from_values(cls, values: Mapping[str, ConfigValue]) -> LogConfig:
         """Creates it from parsed values by topic key (`topic_keys`), with Kafka's defaults for missing keys."""
         return cls(**_fields(values))
 
-    def with_values(self, values: "Mapping[str, ConfigValue]") -> "LogConfig":
+    def with_values(self, values: Mapping[str, ConfigValue]) -> LogConfig:
         return self._replace(**_fields(values)) if values else self
 
-    def with_strict_limits(self, set_keys: Container[str]) -> "LogConfig":
+    def with_strict_limits(self, set_keys: Container[str]) -> LogConfig:
         """Returns a copy with strict limits. They do not override the keys in `set_keys`, which the user has set."""
         return self._replace(
             has_strict_limits=True,

@@ -23,21 +23,21 @@ with tables only creates one class per message. Structs and programs are created
 
 import threading
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, Self, TypeAlias, TypeVar, cast, dataclass_transform
+from typing import TYPE_CHECKING, Any, ClassVar, Self, cast, dataclass_transform
 
 from kstore._native.codec import wire
 from kstore.errors import UnsupportedVersionError
 from kstore.model import ZERO_UUID
 
 if TYPE_CHECKING:
-    from typing_extensions import Buffer
+    from collections.abc import Buffer
 
 KINDS = wire.KINDS
 ARRAY, STRUCT = KINDS["array"], KINDS["struct"]
 
 # A message or struct whose class is known only at run time, for code that follows the tables. Other code names the
 # class, such as `FetchRequest.FetchTopic`: the stubs beside the tables have the fields.
-MessageStruct: TypeAlias = Any
+type MessageStruct = Any
 
 if TYPE_CHECKING:
 
@@ -48,7 +48,6 @@ if TYPE_CHECKING:
 else:
     Struct = wire.Struct
 
-StructKind = TypeVar("StructKind", bound=wire.Struct)
 
 LATEST = 32767
 
@@ -65,7 +64,7 @@ _ZEROS: dict[str, object] = {
 }
 
 
-Versions = tuple[int, int]  # lowest, highest
+type Versions = tuple[int, int]  # lowest, highest
 NO_VERSIONS: Versions = (LATEST, -1)
 
 
@@ -127,7 +126,7 @@ class Field:
     def is_struct(self) -> bool:
         return self.type not in KINDS
 
-    def default_value(self, structs: "dict[str, type[wire.Struct]]") -> object:
+    def default_value(self, structs: dict[str, type[wire.Struct]]) -> object:
         """The default value. `list` and a class stand for a new object each time."""
         if self.default == "null":
             return None
@@ -194,7 +193,7 @@ class MessageType(type):
         api_key: int = -1,
         versions: str = "",
         flexible: str = "none",
-    ) -> "MessageType":
+    ) -> MessageType:
         table = namespace.get("TABLE")
         if table is not None:
             valid = parse_versions(versions)
@@ -242,7 +241,7 @@ class Message(Struct, metaclass=UnusedMessageType):
     _table: ClassVar[tuple[list[Field], dict[str, list[Field]]]]
 
     @classmethod
-    def decode(cls, buffer: "Buffer", position: int, limit: int, version: int) -> Self:
+    def decode(cls, buffer: Buffer, position: int, limit: int, version: int) -> Self:
         """The message in [position, limit) of `buffer`. Raises InvalidRequestError."""
         program = cls._programs.get(version) or compile_message(cls, version)
         message: Self = wire.decode(program, buffer, position, limit, cls._trusted)
@@ -260,23 +259,23 @@ class Message(Struct, metaclass=UnusedMessageType):
         return cls._programs.get(version) or compile_message(cls, version)
 
     @classmethod
-    def encoded(cls, kind: type[StructKind], structs: list[StructKind], version: int) -> list[StructKind]:
+    def encoded[StructKind: wire.Struct](
+        cls, kind: type[StructKind], structs: list[StructKind], version: int
+    ) -> list[StructKind]:
         """The bytes of an array of this message's structs. They stand for the list, but only to be encoded."""
         program = cls.program(version).part(kind)
         assert program is not None, f"version {version} has no {kind.__qualname__}"
         return cast("list[StructKind]", wire.EncodedArray(program, structs))
 
 
-def as_structs(_kind: type[StructKind], rows: Sequence[tuple[object, ...]]) -> list[StructKind]:
+def as_structs[StructKind: wire.Struct](
+    _kind: type[StructKind], rows: Sequence[tuple[object, ...]]
+) -> list[StructKind]:
     """Lets NamedTuples with fields of the struct stand for it, but only to be encoded (`_native/codec/wire.pyx`)."""
     return rows  # type: ignore[return-value]
 
 
-MessageKind = TypeVar("MessageKind", bound=Message)
-ResponseType = TypeVar("ResponseType", bound=Message, covariant=True)
-
-
-class RequestMessage(Message, Generic[ResponseType]):
+class RequestMessage[ResponseType: Message](Message):
     """For annotations: a request, with the class of its response. Only in the stubs do requests inherit from it."""
 
     __slots__ = ()
@@ -301,7 +300,7 @@ def _make_parts(cls: MessageType) -> None:
     cls.__class__ = MessageType
 
 
-def _layout_of(cls: type, fields: list[Field], classes: "dict[str, type[wire.Struct]]") -> wire.Layout:
+def _layout_of(cls: type, fields: list[Field], classes: dict[str, type[wire.Struct]]) -> wire.Layout:
     names = tuple(field.name for field in fields)
     return wire.Layout(cls, names, tuple(field.default_value(classes) for field in fields))
 

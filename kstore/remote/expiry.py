@@ -21,7 +21,7 @@ class Limits(NamedTuple):
     max_age_ms: int
 
     @classmethod
-    def of_settings(cls, settings: Mapping[str, str]) -> "Limits":
+    def of_settings(cls, settings: Mapping[str, str]) -> Limits:
         """An unknown limit counts as none."""
         texts = settings.get("retention.bytes", ""), settings.get("retention.ms", "")
         return cls(*(int(text) if re.fullmatch(r"[0-9]{1,19}", text) else -1 for text in texts))
@@ -29,7 +29,7 @@ class Limits(NamedTuple):
     def as_settings(self) -> dict[str, str]:
         return {"retention.ms": str(self.max_age_ms), "retention.bytes": str(self.max_bytes)}
 
-    def at_least(self, other: "Limits") -> "Limits":
+    def at_least(self, other: Limits) -> Limits:
         """The limits that delete no record which one of the two keeps."""
         return Limits(*(-1 if min(pair) < 0 else max(pair) for pair in zip(self, other, strict=True)))
 

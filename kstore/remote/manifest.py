@@ -87,7 +87,7 @@ class Manifest(NamedTuple):
         last_batch: BatchId,
         producers: bytes,
         hints: Sequence[Hint] = (),
-    ) -> "Manifest":
+    ) -> Manifest:
         """Adds rows at the end. `epochs` and `hints` may cover more offsets (rule continue-exactly)."""
         assert rows[0].first_offset == self.end_offset
         end_offset, latest = rows[-1].end_offset, self.epochs[-1].epoch if self.epochs else -1
@@ -101,36 +101,36 @@ class Manifest(NamedTuple):
             time_hints=encode_hints(self.hints + within(hints, self.end_offset, end_offset)),
         )
 
-    def with_hole(self, end_offset: int) -> "Manifest":
+    def with_hole(self, end_offset: int) -> Manifest:
         return self.with_rows([Row(self.end_offset, end_offset, HOLE)], (), BatchId(), b"")
 
-    def with_given_up_tail(self, end_offset: int) -> "Manifest":
+    def with_given_up_tail(self, end_offset: int) -> Manifest:
         """Raises the end. Readers pass the added offsets, and their objects are not deleted if they return."""
         return self.with_rows([Row(self.end_offset, end_offset, GIVEN_UP)], (), BatchId(), b"")
 
-    def with_start(self, start_offset: int, last_batch: BatchId) -> "Manifest":
+    def with_start(self, start_offset: int, last_batch: BatchId) -> Manifest:
         """Deletes the records below the offset. `last_batch` counts if the end has to rise too."""
         if start_offset <= self.start_offset:
             return self
         return self._within(start_offset, max(start_offset, self.end_offset), last_batch)
 
-    def cut(self, end_offset: int) -> "Manifest":
+    def cut(self, end_offset: int) -> Manifest:
         """Forgets the records from this offset on, so that they are uploaded again."""
         assert end_offset <= self.end_offset
         return self._within(min(self.start_offset, end_offset), end_offset, BatchId())
 
-    def closed(self) -> "Manifest":
+    def closed(self) -> Manifest:
         """Deletes all records, for a writer that does not lead the partition. Its claim stops the leader's swaps."""
         return self.with_start(self.end_offset, BatchId())._replace(is_closed=True, claim=self.claim + 1, producers=b"")
 
-    def with_given_up_head(self, start_offset: int) -> "Manifest":
+    def with_given_up_head(self, start_offset: int) -> Manifest:
         """Lowers the start. Readers pass the added offsets, and their objects are not deleted if they return."""
         if start_offset >= self.start_offset:
             return self
         head = Rows([Row(start_offset, self.start_offset, GIVEN_UP)])
         return self._replace(start_offset=start_offset, rows=head + self.rows)
 
-    def _within(self, start_offset: int, end_offset: int, last_batch: BatchId) -> "Manifest":
+    def _within(self, start_offset: int, end_offset: int, last_batch: BatchId) -> Manifest:
         changed = self._replace(
             start_offset=start_offset,
             end_offset=end_offset,
@@ -157,7 +157,7 @@ def _decode_header(section: memoryview) -> Manifest:
         stored = json.loads(bytes(section))
         manifest = Manifest(**{name: stored[name] for name in _HEADER_FIELDS})
         manifest = manifest._replace(last_batch=BatchId._make(manifest.last_batch))
-    except (ValueError, TypeError, KeyError, RecursionError):
+    except ValueError, TypeError, KeyError, RecursionError:
         raise DamagedArchiveError("the manifest's header is not JSON with the required fields") from None
     config = manifest.config
     is_valid = {name: type(stored[name]) is int and stored[name] in valid for name, valid in _NUMBERS.items()} | {

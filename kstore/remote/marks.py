@@ -32,7 +32,7 @@ def decode_mark(content: bytes) -> Mark:
     """Raises DamagedArchiveError."""
     try:
         mark = Mark(**json.loads(content))
-    except (ValueError, TypeError, RecursionError):
+    except ValueError, TypeError, RecursionError:
         raise DamagedArchiveError("the mark is not the JSON of a deletion") from None
     is_time = type(mark.deleted_ms) is int and 0 <= mark.deleted_ms <= LONG_MAX
     require(is_topic_name(mark.topic) and is_time, "the mark has an invalid topic or time")

@@ -45,7 +45,7 @@ class BatchId(NamedTuple):
     epoch: int = UNKNOWN
     crc: int = UNKNOWN
 
-    def contradicts(self, other: "BatchId") -> bool:
+    def contradicts(self, other: BatchId) -> bool:
         return any(own != its and UNKNOWN not in (own, its) for own, its in zip(self, other, strict=True))
 
 

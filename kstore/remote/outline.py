@@ -34,7 +34,7 @@ class Outline(NamedTuple):
     released_timestamp: int
 
     @classmethod
-    def of(cls, manifest: Manifest, local_start: int) -> "Outline":
+    def of(cls, manifest: Manifest, local_start: int) -> Outline:
         rows = manifest.rows
         return cls(
             manifest.start_offset,

@@ -39,7 +39,7 @@ class FoundObject(NamedTuple):
 
 
 # The objects in the store. None stands for one whose footer is damaged.
-Objects = Mapping[ObjectName, FoundObject | None]
+type Objects = Mapping[ObjectName, FoundObject | None]
 
 
 class Rebuilt(NamedTuple):

@@ -25,6 +25,6 @@ def decode_note(content: bytes) -> RestoreNote | None:
     try:
         note = RestoreNote(**json.loads(content))
         texts = [note.source, *note.manifests.values(), *note.settings.values()]
-    except (ValueError, TypeError, AttributeError, RecursionError):
+    except ValueError, TypeError, AttributeError, RecursionError:
         return None
     return note if isinstance(note.is_copied, bool) and all(isinstance(each, str) for each in texts) else None

@@ -66,7 +66,7 @@ class Rows:
         self._values = memoryview(self._content).cast("q")
 
     @classmethod
-    def decode(cls, section: memoryview) -> "Rows":
+    def decode(cls, section: memoryview) -> Rows:
         """Raises DamagedArchiveError."""
         require(len(section) % ROW_BYTES == 0, "the manifest ends within a row")
         rows = cls(_little_endian(bytes(section)))
@@ -89,7 +89,7 @@ class Rows:
     def __iter__(self) -> Iterator[Row]:
         return map(self.__getitem__, range(len(self)))
 
-    def __add__(self, later: "Rows") -> "Rows":
+    def __add__(self, later: Rows) -> Rows:
         return Rows(b"".join([self._content, later._content]))
 
     def __eq__(self, other: object) -> bool:
@@ -139,7 +139,7 @@ class Rows:
         index = bisect_right(self._column("end_offset"), offset)
         return self[index] if index < len(self) and self[index].first_offset <= offset else None
 
-    def between(self, start_offset: int, end_offset: int, max_count: int | None = None) -> "Rows":
+    def between(self, start_offset: int, end_offset: int, max_count: int | None = None) -> Rows:
         """The rows of these offsets. The first and the last one are shortened to match."""
 
         def shortened(index: int) -> bytes:

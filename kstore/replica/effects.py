@@ -103,7 +103,7 @@ class TieredTopicDeleted(PartitionEffect):
         self.topic_id = topic_id
 
 
-Effect = (
+type Effect = (
     HighWatermarkAdvanced
     | RecordsAppended
     | LogStartAdvanced

@@ -16,7 +16,7 @@ import logging
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from itertools import islice
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from kstore._native.batches.batch import iter_batches
 from kstore._native.codec.follower_fetch import FetchedPartition
@@ -168,10 +168,12 @@ class Fetcher(FetcherCore):
 
     # --- full disks and throttles ---
 
+    @override
     def stays_behind(self, partition: Partition, state: PartitionFetchState) -> bool:
         has_backlog = state.backlog is not None and state.backlog.offset == state.offset
         return partition.log.log_dir.space.is_full and (has_backlog or not partition.is_needed_when_full)
 
+    @override
     def loan_for_copy(
         self, partition: Partition, state: PartitionFetchState, data: FetchedPartition
     ) -> AbstractContextManager[object] | None:
@@ -189,26 +191,31 @@ class Fetcher(FetcherCore):
         self._rarely.log("backlog", logging.WARNING, line, key, self.leader_id, backlog.size)
         return None
 
+    @override
     def on_full_disk(self, state: PartitionFetchState, monotonic_ms: int) -> None:
         if monotonic_ms - state.bounds_asked_ms >= FULL_DISK_BOUNDS_MS:
             self.require(state, Need.BOUNDS)
             state.bounds_asked_ms = monotonic_ms
 
+    @override
     def is_throttled(self, partition: Partition, lag: int, monotonic_ms: int) -> bool:
         quotas = self._quotas
         return quotas.limits_fetching(partition, lag, monotonic_ms) and quotas.follower.is_exceeded(monotonic_ms)
 
+    @override
     def count_for_throttle(self, partition: Partition, lag: int, size: int, monotonic_ms: int) -> None:
         if self._quotas.limits_fetching(partition, lag, monotonic_ms):
             self._quotas.follower.record(size, monotonic_ms)
 
     # --- unfinished copies (rule one-source) ---
 
+    @override
     def before_copy(self, partition: Partition, data: FetchedPartition, now_ms: int) -> None:
         prepare_copy(
             partition, high_watermark=data.high_watermark, log_start_offset=data.log_start_offset, now_ms=now_ms
         )
 
+    @override
     def after_copy(self, partition: Partition, state: PartitionFetchState) -> None:
         """The flush comes before the next fetch, so that no power cut makes an ISR member an unfinished copy."""
         log, mark = partition.log, partition.log.copy_mark
@@ -220,6 +227,7 @@ class Fetcher(FetcherCore):
 
     # --- damage on the leader (rule check-before-copy) ---
 
+    @override
     def on_odd_batch(
         self, partition: Partition, state: PartitionFetchState, data: FetchedPartition, monotonic_ms: int
     ) -> int:
@@ -240,6 +248,7 @@ class Fetcher(FetcherCore):
             return first.size_in_bytes
         return 0
 
+    @override
     def on_useless_records(self, partition: Partition, state: PartitionFetchState, monotonic_ms: int) -> None:
         key, line = partition.topic_partition, "%s: batch is torn or has a wrong leader epoch, leader=%d offset=%d"
         self._rarely.log("useless", logging.WARNING, line, key, self.leader_id, state.offset)
@@ -282,6 +291,7 @@ class Fetcher(FetcherCore):
 
     # --- errors ---
 
+    @override
     def on_fetch_error(self, error_code: int, monotonic_ms: int) -> None:
         self._note_denial(error_code)
         self._session.on_error(error_code)
@@ -292,6 +302,7 @@ class Fetcher(FetcherCore):
         logger.warning("fetch failed, leader=%d error=%s", self.leader_id, error_name(error_code))
         self._delay_requested(monotonic_ms)
 
+    @override
     def on_partition_error(
         self, partition: Partition, state: PartitionFetchState, error_code: int, monotonic_ms: int
     ) -> None:
@@ -315,6 +326,7 @@ class Fetcher(FetcherCore):
         if error_code in DENIALS:
             self.denial = error_name(error_code)
 
+    @override
     def on_append_error(
         self,
         partition: Partition,
@@ -367,6 +379,7 @@ class Fetcher(FetcherCore):
         state.offset = partition.log.log_end_offset
         state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
 
+    @override
     def truncate(self, partition: Partition, state: PartitionFetchState, data: FetchedPartition, now_ms: int) -> None:
         leader_end = EpochEndOffset(data.diverging_epoch, data.diverging_end_offset)
         try:
@@ -379,6 +392,7 @@ class Fetcher(FetcherCore):
             self.on_useless_records(partition, state, self.last_response_ms)
         state.last_truncation = leader_end, state.offset
 
+    @override
     def restart_at(self, partition: Partition, state: PartitionFetchState, offset: int, now_ms: int) -> None:
         self._session.on_error()  # The response is not used, and a leader sends its offsets only once in a session.
         partition.log.begin_again(offset, now_ms=now_ms, wait=False)
@@ -409,6 +423,7 @@ class Fetcher(FetcherCore):
             return self._apply_kept(partition, state, now_ms, monotonic_ms)
         return NO_EFFECTS
 
+    @override
     def on_flush_error(
         self, partition: Partition, state: PartitionFetchState, error: KafkaError, monotonic_ms: int
     ) -> None:
@@ -437,11 +452,12 @@ class Fetcher(FetcherCore):
     def _shorten_waits(self, monotonic_ms: int) -> None:
         self.short_waits_until_ms = max(self.short_waits_until_ms, monotonic_ms + self.limits.wait_max_ms)
 
+    @override
     def on_congestion(self, partition: Partition, state: PartitionFetchState, size: int) -> None:
         if partition.log.log_dir.charge(self._writer_of(partition), size):
             self.require(state, Need.PAUSE)
 
-    def _writer_of(self, partition: Partition) -> "Partition | Fetcher":
+    def _writer_of(self, partition: Partition) -> Partition | Fetcher:
         """All partitions that catch up have one share of the disk together (rule largest-writer-waits)."""
         return self if self.fetch_states[partition.topic_partition].lag > 0 else partition
 

@@ -55,4 +55,4 @@ class PendingShrink(NamedTuple):
         return self.isr - self.lagging
 
 
-IsrState = Committed | PendingExpand | PendingShrink
+type IsrState = Committed | PendingExpand | PendingShrink

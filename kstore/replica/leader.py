@@ -5,6 +5,7 @@
 
 import logging
 from collections.abc import Container
+from typing import override
 
 from kstore.errors.names import error_codes
 from kstore.log.partition.partition_log import PartitionLog
@@ -56,7 +57,7 @@ class Leader(LeaderCore):
         isr: frozenset[int],
         partition_epoch: int = 0,
         move: Move = NO_MOVE,
-        last_term: "Leader | None" = None,
+        last_term: Leader | None = None,
         alive: Container[int] | None = None,
         lag_time_max_ms: int = LAG_TIME_MAX_MS,
         monotonic_ms: int = 0,
@@ -154,6 +155,7 @@ class Leader(LeaderCore):
 
     # --- changes of the ISR ---
 
+    @override
     def _maybe_expand_isr(self, replica_id: int) -> tuple[Effect, ...]:
         """Proposes to add a live follower that has reached the high watermark and the start of this epoch (rule
         isr-expansion). The caller has just seen it fetch in this epoch."""

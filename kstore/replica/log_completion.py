@@ -14,7 +14,7 @@ from kstore.replica.partition import Partition
 from kstore.replica.truncation import truncation_offset
 
 
-def complete_log(partition: Partition, result: "FetchResponse.PartitionData", now_ms: int) -> bool:
+def complete_log(partition: Partition, result: FetchResponse.PartitionData, now_ms: int) -> bool:
     """Applies the answer to `peer_questions.tail_of`, and returns true if the log end has changed.
 
     Raises KafkaError, and DiskWaitError if the call has to be repeated after a sync.
@@ -35,24 +35,24 @@ def complete_log(partition: Partition, result: "FetchResponse.PartitionData", no
     return log.log_end_offset != end_offset
 
 
-def lacks_committed_records(partition: Partition, result: "FetchResponse.PartitionData") -> bool:
+def lacks_committed_records(partition: Partition, result: FetchResponse.PartitionData) -> bool:
     """True if the high watermark of the other replica lies above the records that both logs have."""
     return result.high_watermark > _common_end(partition, result)
 
 
-def _common_end(partition: Partition, result: "FetchResponse.PartitionData") -> int:
+def _common_end(partition: Partition, result: FetchResponse.PartitionData) -> int:
     log, other_end = partition.log, _diverging_end(result)
     if other_end is None:
         return log.log_end_offset
     return truncation_offset(other_end, log.epoch_end_offset(other_end.epoch), log.log_end_offset)
 
 
-def _diverging_end(result: "FetchResponse.PartitionData") -> EpochEndOffset | None:
+def _diverging_end(result: FetchResponse.PartitionData) -> EpochEndOffset | None:
     diverging = result.diverging_epoch
     return EpochEndOffset(diverging.epoch, diverging.end_offset) if diverging.epoch >= 0 else None
 
 
-def _append(partition: Partition, result: "FetchResponse.PartitionData", now_ms: int) -> None:
+def _append(partition: Partition, result: FetchResponse.PartitionData, now_ms: int) -> None:
     log, epoch, records = partition.log, partition.leader_epoch, bytes(result.records or b"")
     size, _ = sound_part(records, log.log_end_offset)
     try:

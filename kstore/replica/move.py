@@ -15,7 +15,7 @@ class Move(NamedTuple):
         """The added replicas that cannot be elected, so that no commit has to wait for them."""
         return self.adding.difference(isr, self.eligible or ())
 
-    def after_shrink(self, removed: Set[int]) -> "Move":
+    def after_shrink(self, removed: Set[int]) -> Move:
         """The response to a proposal does not say which replicas are eligible, so all count until the metadata does."""
         return self if self.eligible is None else self._replace(eligible=self.eligible.union(removed))
 

@@ -7,6 +7,7 @@ import logging
 import sys
 from collections.abc import Collection, Container
 from contextlib import suppress
+from typing import override
 
 from kstore._native.log.flush import Scope
 from kstore._native.log.log import effective_min_isr
@@ -213,6 +214,7 @@ class Partition(PartitionCore):
 
     # --- follower ---
 
+    @override
     def restart_log_for(self, error: KafkaError, leader_start_offset: int, now_ms: int) -> bool:
         """True if the append that has raised `error` can be repeated."""
         return restart_at_first_batch(self.log, error, leader_start_offset, now_ms=now_ms, wait=False)
@@ -244,6 +246,7 @@ class Partition(PartitionCore):
 
     # --- leader ---
 
+    @override
     def require_space(self, leader: Leader) -> None:
         """Raises KafkaStorageError if a full disk, here or on a follower, allows no records of producers."""
         space = self.log.log_dir.space

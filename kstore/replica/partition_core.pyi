@@ -1,6 +1,5 @@
 from abc import abstractmethod
-
-from typing_extensions import Buffer
+from collections.abc import Buffer
 
 from kstore._native.log.log import LogAppendInfo
 from kstore.errors import KafkaError

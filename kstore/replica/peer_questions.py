@@ -82,13 +82,13 @@ def marker_client_id(broker_id: int, broker_epoch: int, number: int) -> str:
     return f"broker-{broker_id}-transactions-{broker_epoch}-{number}"
 
 
-def end_of_epoch(index: int, epoch: int) -> "FetchRequest.FetchPartition":
+def end_of_epoch(index: int, epoch: int) -> FetchRequest.FetchPartition:
     return FetchRequest.FetchPartition(
         partition=index, fetch_offset=BEYOND_LOG_END, last_fetched_epoch=epoch, partition_max_bytes=1
     )
 
 
-def has_records_below(index: int, leader_epoch: int, offset: int) -> "FetchRequest.FetchPartition":
+def has_records_below(index: int, leader_epoch: int, offset: int) -> FetchRequest.FetchPartition:
     return FetchRequest.FetchPartition(
         partition=index,
         current_leader_epoch=leader_epoch,
@@ -112,7 +112,7 @@ def read_request(
     return FetchRequest(topics=[topic], rack_id=rack)
 
 
-def tail_of(partition: Partition) -> "FetchRequest.FetchPartition":
+def tail_of(partition: Partition) -> FetchRequest.FetchPartition:
     """Asks for the records that continue the log of this replica."""
     return FetchRequest.FetchPartition(
         partition=partition.topic_partition.partition,
@@ -124,7 +124,7 @@ def tail_of(partition: Partition) -> "FetchRequest.FetchPartition":
 
 
 def fetch_request(
-    questions: Mapping[TopicPartition, "FetchRequest.FetchPartition"],
+    questions: Mapping[TopicPartition, FetchRequest.FetchPartition],
     topic_ids: Mapping[TopicPartition, bytes],
     *,
     rack: str = "",
@@ -145,7 +145,7 @@ def fetch_request(
 
 def results_in(
     response: FetchResponse, topic_ids: Mapping[TopicPartition, bytes]
-) -> dict[TopicPartition, "FetchResponse.PartitionData"]:
+) -> dict[TopicPartition, FetchResponse.PartitionData]:
     """The results in the response to a `fetch_request`, by partition."""
     results = {
         (topic.topic_id, each.partition_index): each for topic in response.responses for each in topic.partitions
@@ -154,7 +154,7 @@ def results_in(
     return {key: result for key, result in found if result is not None}
 
 
-def result_in(response: FetchResponse) -> "FetchResponse.PartitionData":
+def result_in(response: FetchResponse) -> FetchResponse.PartitionData:
     """A response that a quota has left empty counts as an error."""
     results = (each for topic in response.responses for each in topic.partitions)
     return next(results, FetchResponse.PartitionData(error_code=response.error_code or UnknownServerError.code))

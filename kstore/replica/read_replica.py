@@ -13,7 +13,7 @@ LEADER_SELECTOR = "org.apache.kafka.common.replica.LeaderSelector"
 
 # (leader, consumer's rack, fetch offset, racks of the brokers that the consumer can reach) -> a follower, or None for
 # the leader.
-Selector = Callable[[Leader, str, int, Mapping[int, str | None]], int | None]
+type Selector = Callable[[Leader, str, int, Mapping[int, str | None]], int | None]
 
 
 def rack_aware_replica(leader: Leader, rack: str, fetch_offset: int, racks: Mapping[int, str | None]) -> int | None:

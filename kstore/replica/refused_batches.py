@@ -20,7 +20,7 @@ from kstore.errors import KafkaError, KafkaStorageError, MessageTooLargeError, N
 from kstore.log.producers.producer_state import ProducerState
 
 if TYPE_CHECKING:
-    from typing_extensions import Buffer
+    from collections.abc import Buffer
 
 # A producer has sent its batch again after this time, or has given it up (message.timeout.ms of librdkafka).
 REMEMBERED_MS = 5 * 60 * 1000
@@ -46,12 +46,12 @@ class Refusal(NamedTuple):
     until_ms: int
 
 
-def producer_fields(buffer: "Buffer", position: int) -> ProducerBatch:
+def producer_fields(buffer: Buffer, position: int) -> ProducerBatch:
     """The fields of the batch whose whole header is at `position`."""
     return ProducerBatch(*_PRODUCER_FIELDS.unpack_from(buffer, position + HEADER_SIZE - _PRODUCER_FIELDS.size))
 
 
-def producer_batch(buffer: "Buffer", position: int, size: int) -> ProducerBatch | None:
+def producer_batch(buffer: Buffer, position: int, size: int) -> ProducerBatch | None:
     """The header fields of an idempotent producer's batch, None for other bytes."""
     if size < HEADER_SIZE:
         return None

@@ -26,7 +26,7 @@ class Suspicion:
         result = result_in(response)
         return result.error_code == TopicAuthorizationError.code if result.error_code else self._fits(result)
 
-    def _fits(self, result: "FetchResponse.PartitionData") -> bool:
+    def _fits(self, result: FetchResponse.PartitionData) -> bool:
         return True
 
 
@@ -42,7 +42,7 @@ class AfterGap(LoneBatch):
     def request(self) -> FetchRequest:
         return read_request(self.partition, self._batch.last_offset)
 
-    def _fits(self, result: "FetchResponse.PartitionData") -> bool:
+    def _fits(self, result: FetchResponse.PartitionData) -> bool:
         """Without records the batch is not committed, which may need this follower."""
         return not result.records or begins_with(bytes(result.records), self._batch)
 
@@ -54,5 +54,5 @@ class FirstOfEpoch(LoneBatch):
         earlier_epoch = self._batch.partition_leader_epoch - 1
         return read_request(self.partition, BEYOND_LOG_END, rack="", last_fetched_epoch=earlier_epoch)
 
-    def _fits(self, result: "FetchResponse.PartitionData") -> bool:
+    def _fits(self, result: FetchResponse.PartitionData) -> bool:
         return 0 <= result.diverging_epoch.end_offset <= self._batch.last_offset

@@ -21,7 +21,7 @@ TLS12_SUITE = re.compile(
     r"(?:(?P<aes>AES_\d+_(?:GCM|CBC)_SHA\d*)|CHACHA20_POLY1305_SHA256)"
 )
 
-Warn = Callable[[str], None]
+type Warn = Callable[[str], None]
 
 
 def restrict(context: ssl.SSLContext, settings: Mapping[str, str], warn: Warn) -> None:

@@ -47,7 +47,7 @@ def compile_java_regex(source: str) -> re.Pattern[str]:
             return re.compile("".join(parts), re.ASCII)
     except re.error as error:
         raise ValueError(error.msg) from None
-    except (OverflowError, RecursionError):
+    except OverflowError, RecursionError:
         raise ValueError("the expression is too large") from None
 
 

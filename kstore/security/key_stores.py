@@ -208,7 +208,7 @@ def _pem_key(text: str, settings: Mapping[str, str]) -> str:
 
     try:
         return _key_to_pem(load_der_private_key(der, settings[KEY_PASSWORD].encode()))
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         raise ValueError(f"{KEY_PASSWORD} is wrong, or the private key is damaged") from None
 
 
@@ -248,7 +248,7 @@ def _pkcs12(data: bytes, settings: Mapping[str, str], password_key: str) -> _Pkc
         # Ignore the parser's warnings, because they are about encodings that Java accepts.
         with warnings.catch_warnings(action="ignore"):
             store = pkcs12.load_pkcs12(data, password.encode() or None)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         raise ValueError(f"{password_key} is {'wrong' if password else 'not set'}, or the file is damaged") from None
 
     def parse(entry: pkcs12.PKCS12Certificate) -> Certificate:
@@ -286,12 +286,12 @@ def _has_issued(issuer: Certificate, certificate: Certificate) -> bool:
         load(certificate.der).verify_directly_issued_by(load(issuer.der))
     except InvalidSignature:
         return False
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         pass  # the name decides if the signature cannot be checked
     return True
 
 
-def _key_to_pem(key: "PrivateKeyTypes") -> str:
+def _key_to_pem(key: PrivateKeyTypes) -> str:
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
     return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()

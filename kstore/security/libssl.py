@@ -120,7 +120,7 @@ def addresses_of(session: ssl.SSLObject) -> SessionAddresses | None:
 
 
 @cache
-def _ffi() -> "FFI":
+def _ffi() -> FFI:
     """Imports cffi on first use, because its C parser would slow the start of a broker without TLS."""
     from cffi import FFI
 
@@ -139,7 +139,7 @@ def _library() -> Any:
         for name in ("SSL_load_client_CA_file", "SSL_get_rbio", "SSL_get_wbio", *SESSION_FUNCTIONS):
             getattr(library, name)  # A missing symbol raises AttributeError.
         is_same = library.OpenSSL_version_num() == ssl.OPENSSL_VERSION_NUMBER
-    except (OSError, AttributeError):
+    except OSError, AttributeError:
         return None
     return library if is_same else None
 

@@ -75,7 +75,7 @@ def decrypt_password(text: str, secret: str) -> str | None:
         iv, encrypted = b64decode(fields["initializationVector"]), b64decode(fields["encryptedPassword"])
         password = _decrypt(cipher, key, iv, encrypted).decode()
         return password if _java_length(password) == int(fields["passwordLength"]) else None
-    except (KeyError, ValueError, OverflowError, InvalidTag):
+    except KeyError, ValueError, OverflowError, InvalidTag:
         return None
 
 

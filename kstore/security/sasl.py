@@ -43,7 +43,7 @@ CLIENT_FINAL = re.compile(rb"(?P<signed>c=%b,%b%b),p=(?P<proof>%b)" % (_BASE64, 
 MAX_SCRAM_BYTES = 4096
 
 # (user name, mechanism) -> the stored credential, or None.
-FindCredential = Callable[[str, str], ScramCredential | None]
+type FindCredential = Callable[[str, str], ScramCredential | None]
 
 # Cache salted passwords, because hashing takes milliseconds and all connections of a broker need the same result.
 _salt_password_once = lru_cache(maxsize=4)(salt_password)

@@ -35,7 +35,7 @@ from kstore.server.config.stored_passwords import from_stored, to_stored
 from kstore.server.context import Context
 from kstore.server.groups.group_configs import GROUP_KEYS, check_group
 
-FindKey = Callable[[str], ConfigKey | None]
+type FindKey = Callable[[str], ConfigKey | None]
 
 rarely = RateLimitedLogger(logging.getLogger(__name__))
 

@@ -12,7 +12,7 @@ class Served(NamedTuple):
     highest: int
 
 
-Apis = dict[int, Served]
+type Apis = dict[int, Served]
 
 
 def served_by(package: str, versions: Mapping[Api, tuple[int, int]]) -> Apis:

@@ -122,14 +122,14 @@ class Tasks:
         self._cleaners.shutdown()
 
     @property
-    def healer(self) -> "Healer":
+    def healer(self) -> Healer:
         if self._healer is None:
             from kstore.server.healing.healer import Healer  # not needed at the start
 
             self._healer = Healer(self._context)
         return self._healer
 
-    def start_scrubs(self, settings: "ScrubSettings", *, at_once: bool = False) -> None:
+    def start_scrubs(self, settings: ScrubSettings, *, at_once: bool = False) -> None:
         """Starts the scrub of each directory, unless it runs. With `at_once` each begins a round."""
         try:
             from kstore.server.healing.scrub import Scrub  # not needed at the start
@@ -216,7 +216,7 @@ class Tasks:
     async def run_work(self, work: list[Work]) -> None:
         await self._start_work([work])
 
-    def _start_work(self, groups: list[list[Work]]) -> "asyncio.Future[None]":
+    def _start_work(self, groups: list[list[Work]]) -> asyncio.Future[None]:
         """Runs each group in a disk thread, after all work that requests wait for. The future ends with the last."""
         done: asyncio.Future[None] = self._context.loop.create_future()
         remaining = len(groups)

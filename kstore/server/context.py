@@ -38,24 +38,24 @@ class Context(CoreContext):
 
     authorizer: Authorizer
     # None for a broker that uses no TLS.
-    certificates: "ExpiringCertificates | None"
-    groups: "GroupCoordinator"
+    certificates: ExpiringCertificates | None
+    groups: GroupCoordinator
     # The directory is deleted with the broker, so no other version will ever open it.
     is_temporary: bool
     kept_arrays: KeptArrays
-    log_dir_moves: "LogDirMoves"
+    log_dir_moves: LogDirMoves
     # Closes the connections of deleted users.
     on_users_changed: Callable[[], None]
     quota_registry: QuotaRegistry
     quotas: ClientQuotas
-    shares: "Shares"
+    shares: Shares
     # None without the address of a store.
-    tiering: "Tiering | None"
-    transactions: "TransactionCoordinator"
+    tiering: Tiering | None
+    transactions: TransactionCoordinator
     users: UserRegistry
 
     @property
-    def archives(self) -> "Tiering":
+    def archives(self) -> Tiering:
         """`tiering`, for a caller that has a partition with an archive."""
         assert self.tiering is not None
         return self.tiering

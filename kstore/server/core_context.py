@@ -91,19 +91,19 @@ class CoreContext(ContextCore):
     loop_delays: Durations
     node_id: int
     # None on a standalone broker.
-    other_brokers: "OtherBrokers | None"
+    other_brokers: OtherBrokers | None
     # Returns the poller for the sockets to other brokers, if there is one.
-    poller: "Callable[[], Poller | None]"
+    poller: Callable[[], Poller | None]
     producer_ids: ProducerIds
     replicas: ReplicaManager
     # None if all listeners are PLAINTEXT.
-    secured_listeners: "SecuredListeners | None"
+    secured_listeners: SecuredListeners | None
     # Runs a coroutine in the background and logs its failure.
     start_task: Callable[[Coroutine[object, None, None]], asyncio.Task[None]]
     topics: Catalog
     traffic: Traffic
 
-    def client_security(self, listener: str) -> "ClientSecurity | None":
+    def client_security(self, listener: str) -> ClientSecurity | None:
         """The TLS context and login for a new connection to this listener of another broker.
 
         This broker's own configuration decides.

@@ -8,6 +8,7 @@
 import logging
 from collections.abc import Callable
 from importlib import import_module
+from typing import override
 
 from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import ClusterAuthorizationError, InvalidRequestError, UnsupportedVersionError
@@ -46,6 +47,7 @@ def for_brokers_only(handler: Handler) -> Handler:
 
 
 class Dispatcher(DispatcherCore):
+    @override
     def load(self, api_key: int) -> tuple[Handler, int, int, bool]:
         apis = self.context.backend.apis
         if api_key not in apis:
@@ -57,9 +59,11 @@ class Dispatcher(DispatcherCore):
             handler = for_brokers_only(handler)
         return handler, lowest, highest, api_key in QUESTIONS
 
+    @override
     def unsupported_version(self, request: Request, lowest: int, highest: int) -> InvalidRequestError:
         return unsupported_version(request, lowest, highest)
 
+    @override
     def on_failure(self, request: Request, error: Exception) -> bytes:
         if isinstance(error, UnsupportedVersionError):
             raise InvalidRequestError(str(error)) from error

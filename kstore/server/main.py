@@ -139,7 +139,7 @@ def scrub_settings(options: argparse.Namespace) -> ScrubSettings:
     return ScrubSettings(rate, options.scrub_interval or DEFAULT_SCRUB.interval_ms)
 
 
-def topic_with_size(text: str) -> "tuple[str, TopicSize]":
+def topic_with_size(text: str) -> tuple[str, TopicSize]:
     """Raises argparse.ArgumentTypeError."""
     # Imported only with --create-topic, so that a mistyped option gets its error at once.
     from kstore.cluster.topic_changes import TopicSize

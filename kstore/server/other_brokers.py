@@ -15,7 +15,7 @@ from kstore.errors import NONE, BrokerUnreachableError, CoordinatorNotAvailableE
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol.api_keys import api_name
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
-from kstore.protocol.schema import RequestMessage, ResponseType
+from kstore.protocol.schema import Message, RequestMessage
 from kstore.replica.peer_questions import marker_client_id
 from kstore.server.metadata.contact import Contact, LostContact
 from kstore.server.metadata.member import Member
@@ -112,7 +112,9 @@ class OtherBrokers:
             for partition in topic.results_by_partition
         }
 
-    async def ask(self, broker_id: int, request: RequestMessage[ResponseType], version: int) -> ResponseType:
+    async def ask[ResponseType: Message](
+        self, broker_id: int, request: RequestMessage[ResponseType], version: int
+    ) -> ResponseType:
         """Sends a request to another broker and returns its response. Raises BrokerUnreachableError."""
         if self._is_closed:
             raise BrokerUnreachableError("this broker is stopping")

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Coroutine
 
-Work = Coroutine[object, None, None]
+type Work = Coroutine[object, None, None]
 
 
 class TaskSet:

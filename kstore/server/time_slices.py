@@ -8,13 +8,9 @@ import asyncio
 import time
 from asyncio.tasks import sleep
 from collections.abc import Callable, Iterable
-from typing import TypeVar
 from weakref import WeakValueDictionary
 
 from kstore.common.steps import Steps
-
-Item = TypeVar("Item")
-Value = TypeVar("Value")
 
 SLICE_S = 0.002
 # On a busy loop a slice lasts as long as the turn before it, up to so many times SLICE_S.
@@ -56,7 +52,7 @@ class TimeSlices:
         self._end = time.monotonic() + slice_s
         return True
 
-    async def map(self, function: Callable[[Item], Value], items: Iterable[Item]) -> list[Value]:
+    async def map[Item, Value](self, function: Callable[[Item], Value], items: Iterable[Item]) -> list[Value]:
         """The result for each item. Other requests are handled in between, and must not change `items`."""
         results = []
         for item in items:
@@ -66,7 +62,7 @@ class TimeSlices:
         return results
 
 
-def run_slice(steps: Steps[Value], slice_s: float | None = None) -> tuple[Value] | None:
+def run_slice[Value](steps: Steps[Value], slice_s: float | None = None) -> tuple[Value] | None:
     """Runs steps until the slice is over. Returns their result in a tuple, or None if some are left."""
     end = time.monotonic() + (SLICE_S if slice_s is None else slice_s)
     try:
@@ -78,7 +74,7 @@ def run_slice(steps: Steps[Value], slice_s: float | None = None) -> tuple[Value]
     return None
 
 
-async def in_slices(steps: Steps[Value], *, is_question: bool = False) -> Value:
+async def in_slices[Value](steps: Steps[Value], *, is_question: bool = False) -> Value:
     """Runs all steps, and returns their result. Other requests are handled in between.
 
     A question waits for its first slice too, because many clients may ask at once.

@@ -1,7 +1,7 @@
 """Reaches the coordinator of a group or of a transactional id from the thread of a test."""
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from kstore.cluster.image import GROUP_RESOURCE
 from kstore.coordinator.group.state import STABLE
@@ -20,16 +20,11 @@ if TYPE_CHECKING:
     from kstore.testing.node import Node
     from kstore.testing.nodes import Nodes
 
-Value = TypeVar("Value")
-ShardType = TypeVar("ShardType")
 
-
-class ShardAccess(Generic[ShardType]):
+class ShardAccess[ShardType]:
     """Runs calls on the shard of one key, in the event loop of its broker."""
 
-    def __init__(
-        self, nodes: "Nodes", name: str, key: str, coordinator: "Callable[[Context], Coordinator[Any]]"
-    ) -> None:
+    def __init__(self, nodes: Nodes, name: str, key: str, coordinator: Callable[[Context], Coordinator[Any]]) -> None:
         self._nodes = nodes
         self._name = f"{name} {key!r}"
         self._key = key
@@ -47,15 +42,15 @@ class ShardAccess(Generic[ShardType]):
         coordinator = self._coordinator(self._nodes.controller.context)
         return TopicPartition(coordinator.topic.name, coordinator.partition_for(self._key))
 
-    def ask(self, call: Callable[[ShardType], Value]) -> Value:
+    def ask[Value](self, call: Callable[[ShardType], Value]) -> Value:
         return self._run(lambda runner: call(runner.shard))
 
     def decide(
-        self, call: "Callable[[ShardType, int], Decision]", only_if: Callable[[ShardType], bool] = lambda shard: True
+        self, call: Callable[[ShardType, int], Decision], only_if: Callable[[ShardType], bool] = lambda shard: True
     ) -> bool:
         """Carries out a decision, and waits until its records are committed. False if `only_if` did not hold."""
 
-        def run(runner: "ShardRunner[Any]") -> bool:
+        def run(runner: ShardRunner[Any]) -> bool:
             if is_wanted := only_if(runner.shard):
                 runner.decide(call)
             return is_wanted
@@ -64,7 +59,7 @@ class ShardAccess(Generic[ShardType]):
         wait_for_followers(self._nodes.leader(self.partition)[1])
         return is_done
 
-    def _run(self, call: "Callable[[ShardRunner[Any]], Value]") -> Value:
+    def _run[Value](self, call: Callable[[ShardRunner[Any]], Value]) -> Value:
         node, _ = self._nodes.leader(self.partition)
         runner = node.host.call_locked(lambda: self._coordinator(node.context).runner_for(self._key))
         wait_for(f"the coordinator of {self._name} to load", lambda: runner.shard.is_loaded)
@@ -77,15 +72,15 @@ class ShardAccess(Generic[ShardType]):
         return node.host.call_locked(run)
 
 
-def group_shard(nodes: "Nodes", group: str) -> "ShardAccess[GroupShard]":
+def group_shard(nodes: Nodes, group: str) -> ShardAccess[GroupShard]:
     return ShardAccess(nodes, "group", group, lambda context: context.groups)
 
 
-def transaction_shard(nodes: "Nodes", transactional_id: str) -> "ShardAccess[TransactionShard]":
+def transaction_shard(nodes: Nodes, transactional_id: str) -> ShardAccess[TransactionShard]:
     return ShardAccess(nodes, "transactional id", transactional_id, lambda context: context.transactions)
 
 
-def coordinator_partition(nodes: "Nodes", group: str | None, transactional_id: str | None) -> TopicPartition:
+def coordinator_partition(nodes: Nodes, group: str | None, transactional_id: str | None) -> TopicPartition:
     if group is not None and transactional_id is None:
         return group_shard(nodes, group).partition
     if group is None and transactional_id is not None:
@@ -93,12 +88,12 @@ def coordinator_partition(nodes: "Nodes", group: str | None, transactional_id: s
     raise ValueError("give either group or transactional_id")
 
 
-def stable_group(nodes: "Nodes", group: str, timeout_s: float, members: int | None = None) -> "GroupDescription":
+def stable_group(nodes: Nodes, group: str, timeout_s: float, members: int | None = None) -> GroupDescription:
     """Waits until all members have their assignments, and until there are `members`. Raises AssertionError."""
     access = group_shard(nodes, group)
     state = "unknown"
 
-    def find() -> "GroupDescription | None":
+    def find() -> GroupDescription | None:
         nonlocal state
         if not access.has_coordinator:
             return None
@@ -115,7 +110,7 @@ def stable_group(nodes: "Nodes", group: str, timeout_s: float, members: int | No
 
 
 def decide_while_stable(
-    nodes: "Nodes", group: str, timeout_s: float, call: "Callable[[GroupShard, int], Decision]"
+    nodes: Nodes, group: str, timeout_s: float, call: Callable[[GroupShard, int], Decision]
 ) -> None:
     """Carries out a decision at a moment at which the group is stable. Raises AssertionError."""
     access = group_shard(nodes, group)
@@ -124,14 +119,14 @@ def decide_while_stable(
         stable_group(nodes, group, timeout_s)
 
 
-def committed_offsets(nodes: "Nodes", group: str) -> dict[tuple[str, int], int]:
+def committed_offsets(nodes: Nodes, group: str) -> dict[tuple[str, int], int]:
     nodes.wait_for_markers()
     access = group_shard(nodes, group)
     topics = access.ask(lambda shard: shard.fetch_offsets(group, None)) if access.has_coordinator else []
     return {(topic, each.partition_index): each.committed_offset for topic, offsets in topics for each in offsets}
 
 
-def configure_group(nodes: "Nodes", group: str, config: dict[str, str]) -> None:
+def configure_group(nodes: Nodes, group: str, config: dict[str, str]) -> None:
     """Returns when all brokers have the values. Raises KafkaError."""
     from kstore.server.alter_configs import Wish, change_configs
 
@@ -147,11 +142,11 @@ def configure_group(nodes: "Nodes", group: str, config: dict[str, str]) -> None:
     )
 
 
-def group_ids(nodes: "Nodes") -> list[str]:
+def group_ids(nodes: Nodes) -> list[str]:
     """The ids of all groups. Waits until their coordinators have loaded them."""
     listed: list[list[ListedGroup] | KafkaError] = []
 
-    def list_on(node: "Node") -> None:
+    def list_on(node: Node) -> None:
         node.host.call_locked(lambda: listed.extend(node.context.groups.listed((), ())))
 
     def is_loaded() -> bool:

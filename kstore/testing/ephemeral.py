@@ -34,7 +34,7 @@ class Ephemeral(TopicHelpers):
     """The common part of a broker and a cluster. They accept connections when the constructor returns."""
 
     _remote: ChildObject | None = None
-    _secured: "Secured | None" = None
+    _secured: Secured | None = None
     _has_advertised = False
 
     def _start(
@@ -87,7 +87,7 @@ class Ephemeral(TopicHelpers):
 
     @cached_property
     @forwarded
-    def faults(self) -> "Faults":
+    def faults(self) -> Faults:
         """Injects faults, such as errors, delays and lost connections. See `Faults`."""
         from kstore.testing.faults.controls import Faults
 
@@ -95,7 +95,7 @@ class Ephemeral(TopicHelpers):
 
     @cached_property
     @forwarded
-    def time(self) -> "Expiry":
+    def time(self) -> Expiry:
         """Makes timeouts expire immediately, so that a test does not have to wait. See `Expiry`."""
         from kstore.testing.expiry import Expiry
 
@@ -206,14 +206,14 @@ class Ephemeral(TopicHelpers):
     # --- state ---
 
     @forwarded
-    def snapshot(self) -> "Snapshot":
+    def snapshot(self) -> Snapshot:
         """Returns a copy of all data, which you can pass to `restore`. Taking it restarts the brokers."""
         from kstore.testing.snapshot import take_snapshot
 
         return take_snapshot(self._nodes)
 
     @forwarded
-    def restore(self, snapshot: "Snapshot") -> None:
+    def restore(self, snapshot: Snapshot) -> None:
         """Restarts the brokers with the data of a snapshot. Groups keep their offsets, but have no members."""
         from kstore.testing.snapshot import restore_snapshot
 
@@ -401,11 +401,11 @@ class EphemeralCluster(Ephemeral):
         return self._nodes.controller.id
 
 
-def _address(endpoint: "Endpoint") -> str:
+def _address(endpoint: Endpoint) -> str:
     return str(endpoint).partition("://")[2]
 
 
-def _settings(image: "ClusterImage") -> object:
+def _settings(image: ClusterImage) -> object:
     """The metadata that stays when all topics are deleted."""
     from kstore.cluster.image import GROUP_VERSION, SHARE_VERSION, TOPIC_RESOURCE
 

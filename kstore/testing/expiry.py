@@ -31,7 +31,7 @@ class Expiry(Forwarding):
     or a cluster.
     """
 
-    def __init__(self, nodes: "Nodes") -> None:
+    def __init__(self, nodes: Nodes) -> None:
         self._nodes = nodes
 
     @forwarded
@@ -83,7 +83,7 @@ class Expiry(Forwarding):
         """
         named: list[str] = []
 
-        def expire(shard: "GroupShard", monotonic_ms: int) -> "Decision":
+        def expire(shard: GroupShard, monotonic_ms: int) -> Decision:
             members = shard.describe_group(group).members
             for each in members:
                 if member in (None, each.client_id, each.group_instance_id, each.member_id):
@@ -114,7 +114,7 @@ class Expiry(Forwarding):
         of expired locks.
         """
 
-        def expire_on(node: "Node") -> int:
+        def expire_on(node: Node) -> int:
             local = node.context.shares.sessions.groups.get(group)
             return sum(share.expire(LONG_MAX) for share in list(local.partitions.values())) if local else 0
 
@@ -141,11 +141,11 @@ class Expiry(Forwarding):
         self._nodes.wait_for_markers()
 
 
-def expire_all_members(nodes: "Nodes") -> None:
+def expire_all_members(nodes: Nodes) -> None:
     for group in group_ids(nodes):
         for member in group_shard(nodes, group).ask(methodcaller("describe_group", group)).members:
             _expire_member(nodes, group, member.member_id)
 
 
-def _expire_member(nodes: "Nodes", group: str, member_id: str) -> None:
+def _expire_member(nodes: Nodes, group: str, member_id: str) -> None:
     group_shard(nodes, group).decide(lambda shard, monotonic_ms: shard.expire_member(group, member_id, monotonic_ms))

@@ -27,7 +27,7 @@ class MemoryStore:
             "remote.log.manager.task.interval.ms": "100",
         }
 
-    def prepare_cluster(self, znodes: "ZnodeTree") -> None:
+    def prepare_cluster(self, znodes: ZnodeTree) -> None:
         """Chooses the id of the cluster, so that its brokers find their store when they start."""
         # Imported only in a cluster.
         from kstore.cluster.zk.znodes import CLUSTER_ID, cluster_id_json

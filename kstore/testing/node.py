@@ -20,7 +20,7 @@ from kstore.testing.settings import LOOPBACK, WILDCARDS
 if TYPE_CHECKING:
     from kstore.testing.znodes.tree import ZnodeTree
 
-NewDispatcher = Callable[[Context], Callable[[Request], object]]
+type NewDispatcher = Callable[[Context], Callable[[Request], object]]
 
 
 class Node:
@@ -71,7 +71,7 @@ class Node:
         """The metadata. Any thread may read it, because an image never changes."""
         return self.context.topics.image
 
-    def start(self, znodes: "ZnodeTree | None") -> None:
+    def start(self, znodes: ZnodeTree | None) -> None:
         self.stop()  # it may have stopped by itself
         config = {
             **self._config,

@@ -15,7 +15,7 @@ from kstore.errors import ClosedError, ConfigError, LeaderNotAvailableError, Unk
 from kstore.model import NO_LEADER, TRANSACTIONS_TOPIC, TopicPartition
 from kstore.replica.partition import Partition
 from kstore.testing.node import NewDispatcher, Node
-from kstore.testing.waiting import CLIENT_TIMEOUT_S, Value, poll, wait_for
+from kstore.testing.waiting import CLIENT_TIMEOUT_S, poll, wait_for
 
 if TYPE_CHECKING:
     from kstore.testing.memory_store import MemoryStore
@@ -27,7 +27,7 @@ class Nodes:
         self,
         size: int,
         config: Mapping[str, str],
-        znodes: "ZnodeTree | None",
+        znodes: ZnodeTree | None,
         new_dispatcher: NewDispatcher,
         *,
         tiered: bool = False,
@@ -59,7 +59,7 @@ class Nodes:
             self.store.prepare_cluster(self.znodes)
         return {**self.store.config, **config}
 
-    def until_reset(self, find: Callable[[], Value]) -> Callable[[], Value]:
+    def until_reset[Value](self, find: Callable[[], Value]) -> Callable[[], Value]:
         """For a wait that acts. Its test may have been cancelled, and it must not go on into the next one."""
         resets = self.resets
 

@@ -64,17 +64,17 @@ MODULES = (
 DEFAULTS: dict[str, Any] = {"process": True}
 
 # The open brokers of all fixtures, and among them the one of the session.
-_open: "list[Ephemeral]" = []
-_shared: "list[EphemeralBroker]" = []
+_open: list[Ephemeral] = []
+_shared: list[EphemeralBroker] = []
 
 
-def pytest_load_initial_conftests(early_config: "pytest.Config") -> None:
+def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
     finder = PlainImports()
     sys.meta_path.insert(0, finder)
     early_config.add_cleanup(lambda: sys.meta_path.remove(finder) if finder in sys.meta_path else None)
 
 
-def pytest_configure(config: "pytest.Config") -> None:
+def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
         "markers",
         "kstore(config=None, as_version=None, tiered=False, secure=False, process=True, size=3):"
@@ -82,7 +82,7 @@ def pytest_configure(config: "pytest.Config") -> None:
     )
 
 
-def pytest_collection_finish(session: "pytest.Session") -> None:
+def pytest_collection_finish(session: pytest.Session) -> None:
     used = {name for item in session.items for name in getattr(item, "fixturenames", ())}
     if "pyfakefs" in sys.modules and any("kstore" in name for name in used):
         for name in MODULES:
@@ -140,7 +140,7 @@ def kstore_options() -> dict[str, Any]:
 
 
 @pytest.fixture(scope="session")
-def kstore_session_broker(kstore_options: dict[str, Any]) -> "Iterator[EphemeralBroker]":
+def kstore_session_broker(kstore_options: dict[str, Any]) -> Iterator[EphemeralBroker]:
     """The broker behind `kstore_broker`, for fixtures with a wider scope that need its address."""
     broker = testing.EphemeralBroker(**DEFAULTS | _for_one_broker(kstore_options))
     with _in_use(broker), _listed(broker, _shared):
@@ -148,7 +148,7 @@ def kstore_session_broker(kstore_options: dict[str, Any]) -> "Iterator[Ephemeral
 
 
 @pytest.fixture
-def kstore_broker(request: "pytest.FixtureRequest") -> "Iterator[EphemeralBroker]":
+def kstore_broker(request: pytest.FixtureRequest) -> Iterator[EphemeralBroker]:
     """A Kafka-compatible broker without topics. A test with the marker `kstore` gets its own broker."""
     if options := _for_one_broker(_marked_options(request)):
         yield request.getfixturevalue("new_kstore_broker")(**options)
@@ -165,11 +165,11 @@ def kstore_broker(request: "pytest.FixtureRequest") -> "Iterator[EphemeralBroker
 
 
 @pytest.fixture
-def new_kstore_broker(kstore_options: dict[str, Any]) -> "Iterator[Callable[..., EphemeralBroker]]":
+def new_kstore_broker(kstore_options: dict[str, Any]) -> Iterator[Callable[..., EphemeralBroker]]:
     """A function that opens a broker for this test. It takes the arguments of EphemeralBroker."""
     with contextlib.ExitStack() as opened:
 
-        def new(**options: Any) -> "EphemeralBroker":
+        def new(**options: Any) -> EphemeralBroker:
             options = DEFAULTS | _for_one_broker(kstore_options) | options
             opened.enter_context(_in_use(broker := testing.EphemeralBroker(**options)))
             return broker
@@ -178,27 +178,27 @@ def new_kstore_broker(kstore_options: dict[str, Any]) -> "Iterator[Callable[...,
 
 
 @pytest.fixture
-def kstore_cluster(request: "pytest.FixtureRequest", kstore_options: dict[str, Any]) -> "Iterator[EphemeralCluster]":
+def kstore_cluster(request: pytest.FixtureRequest, kstore_options: dict[str, Any]) -> Iterator[EphemeralCluster]:
     """Three new brokers that replicate every topic."""
     with _in_use(cluster := testing.EphemeralCluster(**DEFAULTS | kstore_options | _marked_options(request))):
         yield cluster
 
 
 @pytest.fixture
-def kstore_issuer() -> "Iterator[TokenIssuer]":
+def kstore_issuer() -> Iterator[TokenIssuer]:
     """A local OAuth provider. Use it as new_kstore_broker(config=kstore_issuer.broker_config())."""
     with testing.TokenIssuer() as issuer:
         yield issuer
 
 
 @contextlib.contextmanager
-def _in_use(brokers: "Ephemeral") -> Iterator[None]:
+def _in_use(brokers: Ephemeral) -> Iterator[None]:
     with contextlib.closing(brokers), _listed(brokers, _open):
         yield
 
 
 @contextlib.contextmanager
-def _listed(brokers: "Ephemeral", *lists: list[Any]) -> Iterator[None]:
+def _listed(brokers: Ephemeral, *lists: list[Any]) -> Iterator[None]:
     with contextlib.ExitStack() as stack:
         for each in lists:
             each.append(brokers)
@@ -210,7 +210,7 @@ def _for_one_broker(options: dict[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in options.items() if name != "size"}
 
 
-def _marked_options(request: "pytest.FixtureRequest") -> dict[str, Any]:
+def _marked_options(request: pytest.FixtureRequest) -> dict[str, Any]:
     """The arguments of all `kstore` markers. Those of the test override those of its class and module."""
     options: dict[str, Any] = {}
     for marker in request.node.iter_markers("kstore"):

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from kstore.testing.znodes.tree import ZnodeTree
 
 # Relative path -> content.
-Files = dict[str, bytes]
+type Files = dict[str, bytes]
 
 
 class Snapshot:
@@ -26,23 +26,23 @@ class Snapshot:
     It can be restored many times, even into other brokers of the same kind and with the same ids.
     """
 
-    def __init__(self, directories: dict[int, Files], znodes: "ZnodeTree | None", store: Files | None = None) -> None:
+    def __init__(self, directories: dict[int, Files], znodes: ZnodeTree | None, store: Files | None = None) -> None:
         self.directories = directories  # by broker id
         self.znodes = znodes
         self.store = store
 
 
-def take_snapshot(nodes: "Nodes") -> Snapshot:
+def take_snapshot(nodes: Nodes) -> Snapshot:
     with nodes.all_stopped():
         directories = {node.id: _read(node.path) for node in nodes.all}
         return Snapshot(directories, nodes.znodes and nodes.znodes.copy(), _read_store(nodes))
 
 
-def _read_store(nodes: "Nodes") -> Files | None:
+def _read_store(nodes: Nodes) -> Files | None:
     return None if nodes.store is None else _read(nodes.store.path)
 
 
-def restore_snapshot(nodes: "Nodes", snapshot: Snapshot) -> None:
+def restore_snapshot(nodes: Nodes, snapshot: Snapshot) -> None:
     source = _kind(list(snapshot.directories), snapshot.znodes, snapshot.store)
     target = _kind([node.id for node in nodes.all], nodes.znodes, nodes.store)
     if source != target:
@@ -60,7 +60,7 @@ def restore_snapshot(nodes: "Nodes", snapshot: Snapshot) -> None:
     expire_all_members(nodes)
 
 
-def _with_producer_ids(restored: "ZnodeTree", current: "ZnodeTree") -> "ZnodeTree":
+def _with_producer_ids(restored: ZnodeTree, current: ZnodeTree) -> ZnodeTree:
     # Imported only in a cluster.
     from kstore.cluster.zk.znodes import PRODUCER_IDS
 
@@ -70,7 +70,7 @@ def _with_producer_ids(restored: "ZnodeTree", current: "ZnodeTree") -> "ZnodeTre
     return restored
 
 
-def _skip_used_producer_ids(node: "Node") -> None:
+def _skip_used_producer_ids(node: Node) -> None:
     from kstore.protocol.messages.metadata_records import ProducerIdsRecord
 
     record = ProducerIdsRecord(broker_id=node.id, broker_epoch=-1, next_producer_id=node.producer_ids_end)
@@ -78,7 +78,7 @@ def _skip_used_producer_ids(node: "Node") -> None:
     node.host.run(catalog.change(lambda image: [record] if image.next_producer_id < node.producer_ids_end else []))
 
 
-def empty_snapshot(nodes: "Nodes") -> Snapshot:
+def empty_snapshot(nodes: Nodes) -> Snapshot:
     """Has only the id of the cluster, because some clients stop when it changes."""
     directories = {
         node.id: {META_PROPERTIES: _read_file(os.path.join(node.path, META_PROPERTIES))} for node in nodes.all
@@ -94,7 +94,7 @@ def empty_snapshot(nodes: "Nodes") -> Snapshot:
     return Snapshot(directories, znodes, _read_store(nodes))
 
 
-def _kind(ids: list[int], znodes: "ZnodeTree | None", store: object) -> str:
+def _kind(ids: list[int], znodes: ZnodeTree | None, store: object) -> str:
     brokers = f"the single broker {ids[0]}" if znodes is None else f"a cluster of the brokers {ids}"
     return brokers if store is None else f"{brokers} with tiered=True"
 

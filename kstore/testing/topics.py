@@ -39,7 +39,7 @@ class TopicHelpers(Forwarding):
     Records are encoded and compared in the test's process, where its own classes are known.
     """
 
-    def __init__(self, nodes: "Nodes", refusals: "Refusals") -> None:
+    def __init__(self, nodes: Nodes, refusals: Refusals) -> None:
         self._nodes = nodes
         self._refusals = refusals
 
@@ -52,7 +52,7 @@ class TopicHelpers(Forwarding):
 
     @forwarded
     def create_topic(
-        self, topic: str, *, partitions: int = BROKER_DEFAULT, replicas: int = BROKER_DEFAULT, **options: "OptionValue"
+        self, topic: str, *, partitions: int = BROKER_DEFAULT, replicas: int = BROKER_DEFAULT, **options: OptionValue
     ) -> None:
         """Creates a topic. `options` are Kafka's topic keys, with `_` in place of `.`.
 
@@ -67,7 +67,7 @@ class TopicHelpers(Forwarding):
         if tiering is not None:
             tiering.check_new_topic(topic, configs)
 
-        def decide(image: "ClusterImage") -> "list[schema.Message]":
+        def decide(image: ClusterImage) -> list[schema.Message]:
             creation = catalog.creation(image)
             creation.check_name(topic)
             creation.add(topic, TopicSize(partitions, replicas), assignments={}, configs=configs)
@@ -92,7 +92,7 @@ class TopicHelpers(Forwarding):
         self._fill(topic, messages, [each.partition if partition is None else partition for each in wanted])
 
     @forwarded
-    def _fill(self, topic: str, messages: list["Message"], partitions: list[int | None]) -> None:
+    def _fill(self, topic: str, messages: list[Message], partitions: list[int | None]) -> None:
         from kstore.embedded.partitioner import partition_of
         from kstore.testing.records import to_bytes
 
@@ -115,7 +115,7 @@ class TopicHelpers(Forwarding):
         if leader is not None and leader.is_under_min_isr:
             raise NotEnoughReplicasError(f"{key} has fewer running replicas than min.insync.replicas")
 
-    def _append(self, key: TopicPartition, messages: list["Message"]) -> None:
+    def _append(self, key: TopicPartition, messages: list[Message]) -> None:
         node, replica = self._nodes.leader(key)
         log, config = _log_of(node, replica), replica.log.config
         for batch in _batches(messages, min(BATCH_BYTES, config.max_message_bytes, config.segment_bytes)):
@@ -173,9 +173,9 @@ class TopicHelpers(Forwarding):
         *,
         at_least: int = 0,
         partition: int | None = None,
-        isolation: "Isolation" = "read_committed",
+        isolation: Isolation = "read_committed",
         timeout_s: float = CLIENT_TIMEOUT_S,
-    ) -> list["TopicRecord"]:
+    ) -> list[TopicRecord]:
         """Returns all records of a topic, sorted by partition and offset.
 
         It first waits until there are `at_least` records, and raises AssertionError if that takes more than
@@ -196,7 +196,7 @@ class TopicHelpers(Forwarding):
         ordered: bool = True,
         quiet_s: float = 0,
         partition: int | None = None,
-        isolation: "Isolation" = "read_committed",
+        isolation: Isolation = "read_committed",
         timeout_s: float = CLIENT_TIMEOUT_S,
     ) -> None:
         """Asserts that a topic contains exactly the `expected` values or records.
@@ -224,7 +224,7 @@ class TopicHelpers(Forwarding):
     """The same as `assert_topic`, for use with `await`."""
 
     @forwarded
-    def _failure(self, text: str, topic: str, isolation: "Isolation") -> AssertionError:
+    def _failure(self, text: str, topic: str, isolation: Isolation) -> AssertionError:
         """With the probable causes: open transactions and refused requests."""
         hidden = self._open_transactions(topic) if isolation == "read_committed" else ()
         return AssertionError("\n".join([text, *hidden, *self._refusals.lines(self._nodes.image.topics, topic)]))
@@ -253,8 +253,8 @@ class TopicHelpers(Forwarding):
 
     @forwarded
     def _wait_for_records(
-        self, topic: str, partition: int | None, isolation: "Isolation", count: int, timeout_s: float
-    ) -> list["TopicRecord"]:
+        self, topic: str, partition: int | None, isolation: Isolation, count: int, timeout_s: float
+    ) -> list[TopicRecord]:
         found: dict[int, list[TopicRecord]] = {}
 
         def has_enough() -> bool:
@@ -268,7 +268,7 @@ class TopicHelpers(Forwarding):
         poll(has_enough, timeout_s)
         return [record for index in sorted(found) for record in found[index]]
 
-    def _read_more(self, key: TopicPartition, isolation: "Isolation", records: list["TopicRecord"]) -> None:
+    def _read_more(self, key: TopicPartition, isolation: Isolation, records: list[TopicRecord]) -> None:
         from kstore.testing.records import TopicRecord
 
         node, replica = self._nodes.leader(key)
@@ -280,7 +280,7 @@ class TopicHelpers(Forwarding):
         )
 
 
-def _records_from(node: "Node", replica: "Partition", offset: int, isolation: "Isolation") -> list["Record"]:
+def _records_from(node: Node, replica: Partition, offset: int, isolation: Isolation) -> list[Record]:
     """Begins again if records leave the local log meanwhile."""
     while True:
         local_start, archived = replica.log.log_start_offset, list["Record"]()
@@ -295,14 +295,14 @@ def _records_from(node: "Node", replica: "Partition", offset: int, isolation: "I
                 raise
 
 
-def _log_of(node: "Node", replica: "Partition") -> "Log":
+def _log_of(node: Node, replica: Partition) -> Log:
     from kstore._native.compression_types import NONE
     from kstore.embedded.log import Log
 
     return Log(node.host, replica, compression=NONE)
 
 
-def _batches(messages: list["Message"], max_bytes: int) -> Iterator[list["Message"]]:
+def _batches(messages: list[Message], max_bytes: int) -> Iterator[list[Message]]:
     """Splits the messages so that only a batch of one message can exceed `max_bytes`."""
     from kstore.embedded.message import pairs
     from kstore.testing.records import to_bytes
@@ -320,7 +320,7 @@ def _batches(messages: list["Message"], max_bytes: int) -> Iterator[list["Messag
     yield batch
 
 
-def wait_for_followers(replica: "Partition") -> None:
+def wait_for_followers(replica: Partition) -> None:
     """Waits until the present records are committed, if enough replicas are in sync for that.
 
     The high watermark is behind after an append with acks=1, and on a new leader.

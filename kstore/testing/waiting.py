@@ -2,13 +2,9 @@
 
 import functools
 from collections.abc import Callable, Coroutine
-from typing import ParamSpec, TypeVar
 
 from kstore._native.system_clock import SystemClock
 from kstore.testing.child.threads import Flag, start_thread
-
-Value = TypeVar("Value")
-Arguments = ParamSpec("Arguments")
 
 # Default time for clients, and the time for the brokers' own work, which takes milliseconds on an idle machine.
 CLIENT_TIMEOUT_S = 10.0
@@ -16,7 +12,7 @@ BROKER_TIMEOUT_S = 30.0
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.0005, 0.02
 
 
-def poll(find: Callable[[], Value], timeout_s: float) -> Value:
+def poll[Value](find: Callable[[], Value], timeout_s: float) -> Value:
     """Calls `find` until its result is true or the time is over. Returns the last result."""
     clock = SystemClock()  # not time.monotonic, which the test may have frozen
     deadline_ms = clock.monotonic_ms() + 1000 * timeout_s
@@ -27,7 +23,7 @@ def poll(find: Callable[[], Value], timeout_s: float) -> Value:
     return found
 
 
-def wait_for(what: str, find: Callable[[], Value | None], timeout_s: float = BROKER_TIMEOUT_S) -> Value:
+def wait_for[Value](what: str, find: Callable[[], Value | None], timeout_s: float = BROKER_TIMEOUT_S) -> Value:
     """Returns the first true result of `find`. Raises AssertionError."""
     found = poll(find, timeout_s)
     if not found:
@@ -35,7 +31,9 @@ def wait_for(what: str, find: Callable[[], Value | None], timeout_s: float = BRO
     return found
 
 
-def in_thread(call: Callable[Arguments, Value]) -> Callable[Arguments, Coroutine[None, None, Value]]:
+def in_thread[**Arguments, Value](
+    call: Callable[Arguments, Value],
+) -> Callable[Arguments, Coroutine[None, None, Value]]:
     """The async form of a waiting call. The test's event loop continues meanwhile, with the tested code."""
 
     @functools.wraps(call)

@@ -3,15 +3,13 @@
 import shutil
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import kstore
 from kstore.log.dirs.manager import LogManager
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest
 from tests.fix_broker import Client
 from tests.judge.java import wait_until
-
-Result = TypeVar("Result")
 
 
 class Owner:
@@ -38,7 +36,7 @@ class Owner:
             self.opened.create(name, exist_ok=True, **options)
         self.logs = {name: self.opened.log(name) for name in self.topics}
 
-    def do(self, function: Callable[[], Result]) -> Result:
+    def do[Result](self, function: Callable[[], Result]) -> Result:
         result: Result = self.opened._host.call_locked(function)
         return result
 

@@ -20,7 +20,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
-from typing import Any, NamedTuple, Self, TypeVar
+from typing import Any, NamedTuple, Self
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
@@ -37,7 +37,6 @@ from tests.judge.kafka import KafkaBroker, ZooKeeper
 from tests.judge.kraft import Controller
 from tests.judge.kstore import KstoreServer
 
-Value = TypeVar("Value")
 Server = KstoreServer | KafkaBroker
 Voter = ZooKeeper | Controller
 
@@ -415,7 +414,7 @@ StartCluster = Callable[..., Cluster]
 MISTAKES = ("Traceback (most recent call last)", "AssertionError", "a background task failed")
 
 
-def eventually(
+def eventually[Value](
     ask: Callable[[], Value],
     *,
     wanted: Callable[[Value], bool],

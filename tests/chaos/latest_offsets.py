@@ -65,6 +65,6 @@ class LatestOffsets:
         try:
             async with asyncio.timeout(TIMEOUT_MS / 1000):
                 return await self._clients[address].ask(request, version, timeout_ms=TIMEOUT_MS)
-        except (BrokerUnreachableError, InvalidRequestError, TimeoutError):
+        except BrokerUnreachableError, InvalidRequestError, TimeoutError:
             self._clients.pop(address).close()
             return None

@@ -242,7 +242,7 @@ async def started(client: Any, stopping: threading.Event) -> None:
     while not stopping.is_set():
         try:
             await client.start()
-        except (AioKafkaError, OSError):
+        except AioKafkaError, OSError:
             await asyncio.sleep(0.5)
         else:
             return
@@ -279,7 +279,7 @@ class JavaProducer(SendingWorker):
                 self._line(line)
             ends.join()
 
-    def _end(self, process: "subprocess.Popen[str]") -> None:
+    def _end(self, process: subprocess.Popen[str]) -> None:
         """Stops the process with SIGTERM, so that it waits for its responses and prints them."""
         while process.poll() is None and not self.stopping.wait(0.2):
             pass
@@ -439,7 +439,7 @@ class AiokafkaGroupReader(Worker):
         while not self.stopping.is_set():
             try:
                 batches = await consumer.getmany(timeout_ms=200, max_records=500)
-            except (AioKafkaError, AssertionError):
+            except AioKafkaError, AssertionError:
                 # aiokafka asserts that it has a position, even while it is still fetching one.
                 await asyncio.sleep(0.1)
                 continue

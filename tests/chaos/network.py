@@ -59,7 +59,7 @@ class Carried(NamedTuple):
     source: str
     target: str
     writers: tuple[asyncio.StreamWriter, ...]
-    pumps: "asyncio.Future[object]"
+    pumps: asyncio.Future[object]
 
 
 class Network:
@@ -275,7 +275,7 @@ async def pump_back(
         watcher.on_target_closed()
 
 
-def abort(writers: "tuple[asyncio.StreamWriter, ...] | list[asyncio.StreamWriter]") -> None:
+def abort(writers: tuple[asyncio.StreamWriter, ...] | list[asyncio.StreamWriter]) -> None:
     for writer in writers:
         writer.transport.abort()
 

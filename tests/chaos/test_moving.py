@@ -21,12 +21,12 @@ MOVES = 3
 EXECUTE = ("--execute", "--wait", "300")
 
 
-def start(cluster: Cluster, *words: str) -> "subprocess.Popen[str]":
+def start(cluster: Cluster, *words: str) -> subprocess.Popen[str]:
     command = [str(Path(sys.executable).with_name("kstore")), "cluster", *words, "-b", cluster.bootstrap]
     return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
 
-def finish(command: "subprocess.Popen[str]") -> str:
+def finish(command: subprocess.Popen[str]) -> str:
     output, _ = command.communicate()
     assert command.returncode == 0, output
     return output

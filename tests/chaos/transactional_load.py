@@ -80,7 +80,7 @@ class TransactionalWorker(SendingWorker):
             self.on_exit(process.returncode)
         self.read_last_offset()
 
-    def _end(self, process: "subprocess.Popen[str]") -> None:
+    def _end(self, process: subprocess.Popen[str]) -> None:
         """The process gets time to end its last transaction."""
         while process.poll() is None and not self.stopping.wait(0.2):
             pass
@@ -90,7 +90,7 @@ class TransactionalWorker(SendingWorker):
             process.wait(ANSWER_S)
         process.kill()
 
-    def _follow(self, process: "subprocess.Popen[str]", killed_at: int) -> None:
+    def _follow(self, process: subprocess.Popen[str], killed_at: int) -> None:
         assert process.stdout is not None
         plan, began_s = None, 0.0
         for line in process.stdout:

@@ -14,7 +14,7 @@ from examples import counter, outbox
 ROOT = Path(__file__).parents[2]
 
 
-def run(name: str, *arguments: object, check: bool = True) -> "subprocess.CompletedProcess[str]":
+def run(name: str, *arguments: object, check: bool = True) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [sys.executable, f"examples/{name}.py", *map(str, arguments)],
         cwd=ROOT,

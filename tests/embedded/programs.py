@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 
-def run_program(source: str, *arguments: object) -> "subprocess.CompletedProcess[str]":
+def run_program(source: str, *arguments: object) -> subprocess.CompletedProcess[str]:
     """Runs `source`, which may fail; its warnings are errors of its own to look at."""
     root = Path(__file__).parents[2]
     done = subprocess.run(

@@ -244,7 +244,7 @@ def interrupt_a_change(log: kstore.Log) -> None:
         log._host.call_change(fail)
 
 
-async def waiting_follower(log: kstore.Log) -> "asyncio.Future[None]":
+async def waiting_follower(log: kstore.Log) -> asyncio.Future[None]:
     follower = asyncio.ensure_future(kstore.AsyncLog(log).wait(log.end_offset))
     while not log._host._watchers:  # type: ignore[attr-defined]
         await asyncio.sleep(0)

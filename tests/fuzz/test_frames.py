@@ -233,7 +233,7 @@ def test_a_broker_without_descriptors_waits_for_some(tmp_path):
             try:
                 target.serves()
                 break
-            except (ConnectionError, TimeoutError):
+            except ConnectionError, TimeoutError:
                 assert time.monotonic() < deadline
     finally:
         target.kill()

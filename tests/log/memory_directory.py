@@ -13,7 +13,7 @@ from kstore._native.batches.batch import RecordBatch, iter_batches
 from kstore.errors import CorruptIndexError, CorruptRecordError
 
 if TYPE_CHECKING:
-    from typing_extensions import Buffer
+    from collections.abc import Buffer
 
 
 class MemoryFile:
@@ -170,19 +170,19 @@ class MemoryDirectory:
 
     def open_records(
         self, name: str, *, writable: bool = True, create: bool = False, preallocate: int = 0
-    ) -> "MemoryRecords":
+    ) -> MemoryRecords:
         if create and name not in self.files:
             self.ask("write", name)
             self.files[name] = MemoryFile()
         return MemoryRecords(self, name, self._file(name))
 
-    def open_offset_index(self, name: str, base_offset: int, max_bytes: int, *, writable: bool) -> "MemoryOffsetIndex":
+    def open_offset_index(self, name: str, base_offset: int, max_bytes: int, *, writable: bool) -> MemoryOffsetIndex:
         return MemoryOffsetIndex(self, name, base_offset, max_bytes, writable)
 
-    def open_time_index(self, name: str, base_offset: int, max_bytes: int, *, writable: bool) -> "MemoryTimeIndex":
+    def open_time_index(self, name: str, base_offset: int, max_bytes: int, *, writable: bool) -> MemoryTimeIndex:
         return MemoryTimeIndex(self, name, base_offset, max_bytes, writable)
 
-    def open_scratch(self) -> "MemoryScratch":
+    def open_scratch(self) -> MemoryScratch:
         return MemoryScratch(self)
 
     def rename_self(self, new_name: str) -> None:
@@ -270,7 +270,7 @@ class MemoryRecords:
     def size_in_bytes(self) -> int:
         return len(self._file.data)
 
-    def append(self, buffer: "Buffer", position: int = 0, size: int = -1) -> int:
+    def append(self, buffer: Buffer, position: int = 0, size: int = -1) -> int:
         end = None if size < 0 else position + size
         start = len(self._file.data)
         self._directory.write_at(self._file, self._name, start, bytes(memoryview(buffer)[position:end]))

@@ -22,7 +22,7 @@ class MemoryLog(PartitionLog):
         now_ms: int,
         topic_id: bytes | None = None,
         directory: MemoryDirectory | None = None,
-    ) -> "MemoryLog":
+    ) -> MemoryLog:
         directory = directory or MemoryDirectory(f"/memory/{topic_partition}")
         log = cls.open(directory, topic_partition, config or LogConfig(), now_ms=now_ms, topic_id=topic_id)
         assert isinstance(log, MemoryLog)
@@ -34,7 +34,7 @@ class MemoryLog(PartitionLog):
         assert isinstance(directory, MemoryDirectory)
         return directory
 
-    def crash(self, *, now_ms: int) -> "MemoryLog":
+    def crash(self, *, now_ms: int) -> MemoryLog:
         """Simulates a power loss, and returns the log recovered from the flushed data. Do not use this log again."""
         self.memory.crash()
         log = type(self).open(

@@ -10,7 +10,6 @@ import struct
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 
@@ -27,8 +26,6 @@ from tests.fix_cold import bytes_read_in_thread, evict, nothing_read_by_this_thr
 from tests.log.build import NOW, TP, append, batch, content, fill, marker, offsets_of, open_log
 from tests.log.held_files import held
 from tests.log.memory_log import MemoryLog
-
-Answer = TypeVar("Answer")
 
 BATCHES = 400
 # Sixteen segments of about 25 batches, with an index entry for every second batch.
@@ -71,7 +68,7 @@ def answered_by(question: Callable[..., object]) -> object:
         return question(wait=False)
 
 
-def answered_at_last(question: Callable[..., Answer]) -> Answer:
+def answered_at_last[Answer](question: Callable[..., Answer]) -> Answer:
     """Returns the result after at most one more warmup, because a rebuilt index may lead to other pages."""
     try:
         with nothing_read_by_this_thread():

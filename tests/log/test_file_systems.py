@@ -57,7 +57,7 @@ def test_only_a_broken_disk_goes_offline_when_a_directory_cannot_be_deleted(
 
 @pytest.mark.fuse
 def test_files_outside_of_the_page_cache_are_read_directly(mount_fuse: Mount) -> None:
-    """No thread could bring them into the cache. The kernel knows the names of threads only since Python 3.14."""
+    """No thread could bring them into the cache."""
     from tests.fix_broker import Client
     from tests.fix_broker import batch as records
 

@@ -87,7 +87,7 @@ class OracleBatch:
             + self.payload
         )
 
-    def with_right_crc(self) -> "OracleBatch":
+    def with_right_crc(self) -> OracleBatch:
         return replace(self, crc=crc32c(self.bytes_under_crc()))
 
     def to_bytes(self) -> bytes:

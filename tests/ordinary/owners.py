@@ -58,7 +58,7 @@ class Owner:
         starts = (each.base_offset for each in log.read_batches() if each.base_offset <= offset < each.next_offset)
         try:
             return offset, log.truncate_to(max(log.start_offset, next(starts, offset)))
-        except (InvalidTxnStateError, kstore.OffsetOutOfRangeError):
+        except InvalidTxnStateError, kstore.OffsetOutOfRangeError:
             return offset, REFUSED
         except kstore.KafkaStorageError as error:
             assert "could skip its new records" in str(error)  # noqa: PT017

@@ -16,7 +16,7 @@ def kio_schemas(load: Any, api_key: int) -> dict[int, Any]:
     for version in range(20):
         try:
             found[version] = load(api_key, version)
-        except (UnknownAPIKey, UnknownEntity):
+        except UnknownAPIKey, UnknownEntity:
             continue
     return found
 

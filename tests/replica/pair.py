@@ -97,7 +97,7 @@ class Broker:
             monotonic_ms=monotonic_ms,
         )
 
-    def follow(self, leader: "Broker", epoch: int) -> tuple:
+    def follow(self, leader: Broker, epoch: int) -> tuple:
         effects = self.partition.become_follower(leader_id=leader.number, epoch=epoch)
         self.fetcher.add(self.partition)
         return effects
@@ -109,7 +109,7 @@ class Broker:
         data = batch.build()
         return self.partition.append_as_leader(data, 0, len(data), required_acks=acks, now_ms=NOW)[1]
 
-    def fetch(self, leader: "Broker", *, monotonic_ms: int = START, broker_epoch: int = 50) -> tuple:
+    def fetch(self, leader: Broker, *, monotonic_ms: int = START, broker_epoch: int = 50) -> tuple:
         """One fetch and its response. Returns the leader's effects, except the ones about the follower's log start."""
         request = as_message(self.fetcher.fetch_request(broker_epoch=broker_epoch, monotonic_ms=monotonic_ms))
         assert request is not None

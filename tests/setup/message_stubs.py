@@ -65,7 +65,7 @@ def stub_of(source: Path) -> str:
         else:
             lines += other_lines(node)
     body = "\n".join(lines).rstrip()
-    names = ("Message", "MessageKind", "RequestMessage", "Struct")
+    names = ("Message", "RequestMessage", "Struct")
     used = [name for name in names if re.search(rf"[(\[ ]{name}\b", body)]
     standard = "from typing import NamedTuple\n\n" if "NamedTuple" in body else ""
     return f"{HEADER}\n{standard}from kstore.protocol.schema import {', '.join(used)}\n\n{body}\n"

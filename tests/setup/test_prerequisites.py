@@ -86,10 +86,12 @@ def test_only_an_unavailable_pin_is_given_up(monkeypatch, tmp_path, capsys):
     assert capsys.readouterr().out.startswith("pip cannot install gone==1 of constraints.txt")
 
 
-def test_each_requirement_has_a_pin_that_satisfies_it(monkeypatch):
+def test_lower_bound_of_each_requirement_is_its_pin(monkeypatch):
     monkeypatch.chdir(REPOSITORY)
     pins = dict(re.findall(r"^(\S+)==(\S+)", tools.CONSTRAINTS.read_text(), re.MULTILINE))
     extras = list(tomllib.loads(tools.PROJECT.read_text())["project"]["optional-dependencies"])
-    for wanted in map(Requirement, tools.requirements([]) + tools.requirements(extras)):
+    for wanted in map(Requirement, tools.build_tools() + tools.requirements(extras)):
+        lowest = {each.version for each in wanted.specifier if each.operator in (">=", "==", "~=")}
         assert pins.get(wanted.name, "0") in wanted.specifier, "run `make constraints`"
-        assert wanted.name != "cython" or f"<={pins['cython']}" in str(wanted), "pip would choose another Cython"
+        assert lowest <= {pins[wanted.name]}, f"{wanted}: no test runs with that version; run `make constraints`"
+        assert wanted.name != "cython" or "==" in str(wanted), "pip would choose another Cython"

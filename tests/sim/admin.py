@@ -26,7 +26,7 @@ ASK_AGAIN = {5, 7, 38, 41}
 
 
 class Admin(Client):
-    def __init__(self, world: "World", choose: random.Random) -> None:
+    def __init__(self, world: World, choose: random.Random) -> None:
         super().__init__(world, "admin", choose)
         self._wishes: asyncio.Queue[Any] = asyncio.Queue()
         # The highest offsets in requests to delete records, and in those that have succeeded.

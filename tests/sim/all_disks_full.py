@@ -44,7 +44,7 @@ class Committer(Client):
 
 
 class AllDisksFull:
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world = world
         self._choose = random.Random(f"all disks full {world.plan.seed}")
 

@@ -62,7 +62,7 @@ def config_of(properties: Mapping[str, str]) -> ServerConfig:
 
 
 class SimBroker:
-    def __init__(self, world: "World", number: int, overrides: Mapping[str, str]) -> None:
+    def __init__(self, world: World, number: int, overrides: Mapping[str, str]) -> None:
         self.id = number
         self.name = f"b{number}"
         self.world = world

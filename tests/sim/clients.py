@@ -38,7 +38,7 @@ FATAL = {
 class Client:
     """A client with connections to the brokers and a cache of partition leaders."""
 
-    def __init__(self, world: "World", name: str, choose: random.Random) -> None:
+    def __init__(self, world: World, name: str, choose: random.Random) -> None:
         self.world = world
         self.name = name
         self.choose = choose
@@ -71,7 +71,7 @@ class Client:
             client = self._clients[host] = BrokerClient(host, PORT, client_id=self.name)
         try:
             answer = await client.ask(request, version, timeout_ms=self.request_timeout_ms)
-        except (BrokerUnreachableError, InvalidRequestError):
+        except BrokerUnreachableError, InvalidRequestError:
             self._silent = host
             return None
         self._silent = ""
@@ -122,7 +122,7 @@ class Producer(Client):
 
     def __init__(
         self,
-        world: "World",
+        world: World,
         name: str,
         choose: random.Random,
         key: TopicPartition,
@@ -245,7 +245,7 @@ class Consumer(Client):
 
     def __init__(
         self,
-        world: "World",
+        world: World,
         name: str,
         choose: random.Random,
         key: TopicPartition,

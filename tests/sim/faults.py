@@ -24,7 +24,7 @@ NO_OUTAGE = {"set clock", "make topic", "delete topic", "delete records", "reass
 
 
 class Faults:
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world = world
         self.counts: Counter[str] = Counter()
         # Number of an active fault -> the function that mends it.

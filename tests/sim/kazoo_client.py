@@ -45,7 +45,7 @@ class Wiring:
         self.choose = choose
         self.clients: dict[Process, SimKazooClient] = {}
 
-    def client_of(self, process: Process | None) -> "SimKazooClient | None":
+    def client_of(self, process: Process | None) -> SimKazooClient | None:
         return None if process is None else self.clients.get(process)
 
 

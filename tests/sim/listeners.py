@@ -70,7 +70,7 @@ class SimListeners(Listeners):
             connection_end.closed()
 
     @property
-    def ends(self) -> "dict[Connection, ServerEnd]":
+    def ends(self) -> dict[Connection, ServerEnd]:
         found: dict[Connection, ServerEnd] = self.__dict__.setdefault("_ends", {})
         return found
 
@@ -163,7 +163,7 @@ class ServerEnd:
     def call_soon(self, callback: Callable[..., Any], *arguments: Any) -> None:
         self._loop.call_soon(self._run, callback, *arguments)
 
-    def run_in_executor(self, executor: Any, function: Callable[..., Any], *arguments: Any) -> "Answering":
+    def run_in_executor(self, executor: Any, function: Callable[..., Any], *arguments: Any) -> Answering:
         return Answering(self, self._loop.run_in_executor(executor, function, *arguments))
 
     def closed(self) -> None:

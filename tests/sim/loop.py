@@ -16,7 +16,7 @@ from typing import Any
 
 from kstore.server.hangs.probe import probe
 
-PROCESS: "ContextVar[Process | None]" = ContextVar("PROCESS", default=None)
+PROCESS: ContextVar[Process | None] = ContextVar("PROCESS", default=None)
 
 # More callbacks without a timer in between are a busy loop, in which the virtual time would stand still.
 MAX_CALLBACKS_AT_ONCE = 100_000
@@ -132,12 +132,12 @@ class SimLoop(asyncio.AbstractEventLoop):
         heapq.heappush(self.timers, (when, self._number, handle))
         return handle
 
-    def create_future(self) -> "asyncio.Future[Any]":
+    def create_future(self) -> asyncio.Future[Any]:
         return asyncio.Future(loop=self)
 
     def create_task(  # type: ignore[override]
         self, coroutine: Coroutine[Any, Any, Any], *, name: str | None = None, context: Context | None = None
-    ) -> "asyncio.Task[Any]":
+    ) -> asyncio.Task[Any]:
         task = asyncio.Task(coroutine, loop=self, name=name or "", context=context)
         process = PROCESS.get() if context is None else context.get(PROCESS)
         if process is not None:
@@ -162,7 +162,7 @@ class SimLoop(asyncio.AbstractEventLoop):
 
     def run_in_executor(  # type: ignore[override]
         self, executor: object, function: Callable[..., Any], *args: Any
-    ) -> "asyncio.Future[Any]":
+    ) -> asyncio.Future[Any]:
         """Runs a thread's job in one step after a delay, and delivers its result after another delay.
 
         A blocking call on an object with a `begin` method runs as a coroutine instead. An executor with a `simulate`
@@ -243,7 +243,7 @@ class SimLoop(asyncio.AbstractEventLoop):
                 self.handled += 1
                 try:
                     handle.context.run(handle.callback, *handle.args)
-                except (SystemExit, KeyboardInterrupt):
+                except SystemExit, KeyboardInterrupt:
                     raise
                 except Exception as error:
                     self.call_exception_handler({"message": f"in {handle.callback!r}", "exception": error})

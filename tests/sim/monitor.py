@@ -19,7 +19,7 @@ YEAR_MS = 365 * 86_400_000
 
 
 class Monitor(Client):
-    def __init__(self, world: "World", topic: str) -> None:
+    def __init__(self, world: World, topic: str) -> None:
         super().__init__(world, "monitor", random.Random(f"monitor's requests {world.plan.seed}"))
         self._resource = {"resource_type": TOPIC_RESOURCE, "resource_name": topic}
 
@@ -34,7 +34,7 @@ class Monitor(Client):
             await asyncio.sleep(2 * self.choose.random())
 
 
-def stale_setting(world: "World", topic: str) -> str | None:
+def stale_setting(world: World, topic: str) -> str | None:
     """Names a running broker whose settings of the topic differ from those in ZooKeeper."""
     path = f"{znodes.CONFIG_TOPICS}/{topic}"
     stored = znodes.parse_config(path, world.zookeeper.nodes[path].data)

@@ -25,7 +25,7 @@ class End(Protocol):
 class Accepting(Protocol):
     process: Process
 
-    def accept(self, link: "Link") -> None:
+    def accept(self, link: Link) -> None:
         """Makes the server's end."""
 
 
@@ -35,7 +35,7 @@ class Pipe:
     It carries bytes, `None` for the end of the stream, or an exception for a reset.
     """
 
-    def __init__(self, link: "Link", side: int) -> None:
+    def __init__(self, link: Link, side: int) -> None:
         self._link = link
         # The side that reads.
         self._side = side
@@ -86,7 +86,7 @@ class Link:
 
     __slots__ = ("ends", "generation", "names", "network", "pipes", "processes")
 
-    def __init__(self, network: "Network", client: Process, server: Process) -> None:
+    def __init__(self, network: Network, client: Process, server: Process) -> None:
         self.network = network
         self.processes = (client, server)
         self.names = (client.name, server.name)

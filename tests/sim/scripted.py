@@ -23,7 +23,7 @@ class Cluster(World):
 
     log_dirs = 1
 
-    def __init__(self, story: Callable[["Cluster"], None], overrides: dict[str, str]) -> None:
+    def __init__(self, story: Callable[[Cluster], None], overrides: dict[str, str]) -> None:
         super().__init__(Plan(1, 4, self.log_dirs, 0, (), 0, ()), overrides=overrides)
         self._story = story
 

@@ -28,7 +28,7 @@ def linger_s(choose: random.Random) -> float:
 
 
 class SlowProducer(Producer):
-    def __init__(self, world: "World", name: str) -> None:
+    def __init__(self, world: World, name: str) -> None:
         choose = random.Random(f"slow producer {world.plan.seed} {name}")
         super().__init__(world, name, choose, choose.choice(world.keys), acks=-1, idempotent=True, batches=0)
         self.request_timeout_ms = REQUEST_TIMEOUT_MS
@@ -43,7 +43,7 @@ class SlowProducer(Producer):
 
 
 class SlowTransactionalProducer(TransactionalProducer):
-    def __init__(self, world: "World", transactional_id: str) -> None:
+    def __init__(self, world: World, transactional_id: str) -> None:
         super().__init__(world, transactional_id, 0, transactions=1)
         self._timeout_ms = 20_000
         self._late_share = 0.0  # no request is delayed: batches in flight share one connection

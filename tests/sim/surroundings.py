@@ -43,7 +43,7 @@ def room() -> str:
 def hand_over(threads: DiskThreads, work: ThreadWork, is_background: bool) -> None:
     """Runs the work of a disk thread in the simulated loop, with its delays."""
 
-    def on_done(ended: "asyncio.Future[object]") -> None:
+    def on_done(ended: asyncio.Future[object]) -> None:
         threads._on_done(work, is_background, asyncio.CancelledError() if ended.cancelled() else ended.exception())
 
     threads._loop.run_in_executor(None, work.run).add_done_callback(on_done)

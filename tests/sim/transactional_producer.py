@@ -96,7 +96,7 @@ class Reply(NamedTuple):
 class TransactionalProducer(Client):
     """`number` counts the producers with the same transactional id. Its group has the same name as the id."""
 
-    def __init__(self, world: "World", transactional_id: str, number: int, *, transactions: int | None = None) -> None:
+    def __init__(self, world: World, transactional_id: str, number: int, *, transactions: int | None = None) -> None:
         """`transactions` is the number of transactions to run. With None, the producer runs until the faults end."""
         name = f"{transactional_id}.{number}"
         super().__init__(world, name, random.Random(f"transactional producer {world.plan.seed} {name}"))

@@ -14,16 +14,16 @@ class ZooKeeper(ZnodeTree):
         self._loop = loop
         self.is_up = True
 
-    def open(self, owner: str, timeout_s: float) -> "SimSession":
+    def open(self, owner: str, timeout_s: float) -> SimSession:
         session = SimSession(self.new_session_id(), owner, timeout_s)
         self.sessions[session.id] = session
         return session
 
-    def connected(self, session: "SimSession", notify: Callable[[str, str, str], None]) -> None:
+    def connected(self, session: SimSession, notify: Callable[[str, str, str], None]) -> None:
         session.number += 1
         session.notify = notify
 
-    def disconnected(self, session: "SimSession", heard_s_ago: float = 0.0) -> None:
+    def disconnected(self, session: SimSession, heard_s_ago: float = 0.0) -> None:
         """The session loses its connection and its watches. It expires unless the client reconnects in time."""
         self._unwatch(session)
         session.notify = None

@@ -31,7 +31,7 @@ FULL_LINE, SPACE_LINE = "the disk is full. Until", "the disk has space again"
 
 
 @contextmanager
-def small_cluster(members: list[KstoreServer]) -> Iterator["SmallCluster"]:
+def small_cluster(members: list[KstoreServer]) -> Iterator[SmallCluster]:
     with ExitStack() as stack:
         for member in members:
             stack.enter_context(small_disk(member.log_directory, DISK_MIB, CLUSTER_FILE_SYSTEM))

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any, TypeVar
+from typing import Any
 from unittest.mock import patch
 
 import pytest
@@ -28,11 +28,10 @@ from tests.judge.kafka import ZooKeeper
 
 pytestmark = pytest.mark.kafka
 
-Value = TypeVar("Value")
 ID = bytes(15) + b"\x07"
 
 
-def run_with_store(zookeeper: ZooKeeper, story: Callable[[ClusterZnodes], Awaitable[Value]]) -> Value:
+def run_with_store[Value](zookeeper: ZooKeeper, story: Callable[[ClusterZnodes], Awaitable[Value]]) -> Value:
     """Runs `story` with a store that has its own session."""
 
     async def run() -> Value:

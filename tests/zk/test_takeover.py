@@ -114,7 +114,7 @@ def test_registration_outlasts_the_expiry_of_the_old_session(empty_zookeeper: Zo
 
 
 @contextmanager
-def command(*arguments: str) -> Iterator["subprocess.Popen[str]"]:
+def command(*arguments: str) -> Iterator[subprocess.Popen[str]]:
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     with subprocess.Popen([KSTORE, *arguments], text=True, **pipes) as process:
         try:

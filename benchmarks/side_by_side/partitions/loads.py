@@ -74,7 +74,7 @@ class Side:
         self._topic_numbers = itertools.count()
 
     @contextmanager
-    def running(self) -> Iterator["Side"]:
+    def running(self) -> Iterator[Side]:
         try:
             self.cluster.start()
             yield self

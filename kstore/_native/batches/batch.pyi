@@ -1,7 +1,5 @@
-from collections.abc import Iterator
+from collections.abc import Buffer, Iterator
 from typing import Final, final
-
-from typing_extensions import Buffer
 
 from kstore._native.batches.record import Record
 

@@ -1,11 +1,9 @@
-from collections.abc import Iterable, Sequence
+from collections.abc import Buffer, Iterable, Sequence
 from typing import final
-
-from typing_extensions import Buffer
 
 from kstore._native.batches.record import Record
 
-Headers = Sequence[tuple[str | Buffer, Buffer | None]]
+type Headers = Sequence[tuple[str | Buffer, Buffer | None]]
 
 @final
 class BatchBuilder:

@@ -1,7 +1,5 @@
-from collections.abc import Callable, Iterable
+from collections.abc import Buffer, Callable, Iterable
 from typing import final
-
-from typing_extensions import Buffer
 
 from kstore._native.checks.index_check import IndexCheck
 

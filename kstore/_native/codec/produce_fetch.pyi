@@ -1,7 +1,5 @@
-from collections.abc import Iterator, Sequence
-from typing import Any, Protocol, TypeAlias, TypedDict
-
-from typing_extensions import Buffer
+from collections.abc import Buffer, Iterator, Sequence
+from typing import Any, Protocol, TypedDict
 
 PRODUCE_KEY: int
 FETCH_KEY: int
@@ -125,7 +123,7 @@ class FetchResult:
     ) -> None: ...
 
 # (node id, host, port, rack)
-NodeEndpoint: TypeAlias = tuple[int, str, int, str | None]
+type NodeEndpoint = tuple[int, str, int, str | None]
 
 def set_flexible_versions(versions: dict[int, int]) -> None: ...
 def decode_request_header(buffer: Buffer, position: int, limit: int) -> RequestHeader: ...

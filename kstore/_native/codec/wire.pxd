@@ -86,10 +86,8 @@ cdef extern from *:
     """
     static inline PyObject *ks_empty_row(PyObject *type, Py_ssize_t size) {
         PyObject *row = PyType_GenericAlloc((PyTypeObject *)type, size);
-    #if PY_VERSION_HEX >= 0x030E0000
         if (row != NULL)
             ((PyTupleObject *)row)->ob_hash = -1; /* not known yet */
-    #endif
         return row;
     }
     """

@@ -1,8 +1,6 @@
 from abc import abstractmethod
-from collections.abc import Callable
+from collections.abc import Buffer, Callable
 from typing import Any
-
-from typing_extensions import Buffer
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.log.flush import Scope

@@ -1,6 +1,5 @@
 from abc import abstractmethod
-
-from typing_extensions import Buffer
+from collections.abc import Buffer
 
 from kstore._native.storage.file_records import FileSlice
 

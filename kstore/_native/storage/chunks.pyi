@@ -1,3 +1,3 @@
-from typing_extensions import Buffer
+from collections.abc import Buffer
 
 def check_chunk(data: Buffer, next_offset: int, end_offset: int) -> tuple[int, int]: ...

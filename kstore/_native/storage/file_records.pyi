@@ -1,8 +1,6 @@
 import os
-from collections.abc import Iterator
+from collections.abc import Buffer, Iterator
 from typing import final
-
-from typing_extensions import Buffer
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.storage.scan import BatchHeader, CheckedHeaders, SegmentScan

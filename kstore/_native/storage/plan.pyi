@@ -1,7 +1,5 @@
-from collections.abc import Iterator
+from collections.abc import Buffer, Iterator
 from typing import Final, NamedTuple, final
-
-from typing_extensions import Buffer
 
 from kstore.log.cleaner.cleaning.sources import Rules
 

@@ -13,7 +13,7 @@ from kstore.protocol.messages.incremental_alter_configs import IncrementalAlterC
 VERSION = 0
 SET, DELETE = 0, 1
 
-Values = Mapping[str, str | None]
+type Values = Mapping[str, str | None]
 
 
 def alter_topics(client: ClusterClient, topics: Mapping[str, Values]) -> None:
@@ -40,7 +40,7 @@ def alter_broker(client: ClusterClient, broker: int | None, values: Values) -> N
     raise_if_refused(*response.responses)
 
 
-def _resource(kind: int, name: str, values: Values) -> "Request.AlterConfigsResource":
+def _resource(kind: int, name: str, values: Values) -> Request.AlterConfigsResource:
     configs = [
         Request.AlterableConfig(name=key, config_operation=DELETE if value is None else SET, value=value)
         for key, value in values.items()

@@ -4,7 +4,7 @@ import time
 from collections.abc import Mapping
 
 from kstore.cli.clients.pool import RETRY_S, Pool
-from kstore.cli.clients.refusals import NO_SUCH_TOPIC
+from kstore.cli.clients.refusals import NoSuchTopicError
 from kstore.cli.inspection.configs import read_topic_entries
 from kstore.cli.terminal.errors import CommandError
 from kstore.errors import TopicAlreadyExistsError
@@ -25,9 +25,9 @@ def check_existing(
             return
         except TopicAlreadyExistsError as error:
             raise CommandError(str(error)) from None
-        except CommandError as error:
+        except NoSuchTopicError:
             # If another client has just created the topic, not all brokers know it yet.
-            if NO_SUCH_TOPIC not in str(error) or time.monotonic() >= deadline:
+            if time.monotonic() >= deadline:
                 raise
         time.sleep(RETRY_S)
 

@@ -21,7 +21,7 @@ def may_free_space(key: str) -> bool:
     return key.removeprefix("log.").removeprefix("local.").startswith(("retention.", "cleanup.policy"))
 
 
-def warn_if_still_full(client: "ClusterClient") -> None:
+def warn_if_still_full(client: ClusterClient) -> None:
     """Waits briefly while a disk is full, and then warns of each one that still is.
 
     It warns of nothing that it cannot find out, because the change itself has succeeded.

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 MIN_ISR = "min.insync.replicas"
 
 
-def check_min_isr(pool: "Pool", topics: Sequence[str], given: str | None, replicas: int | None = None) -> None:
+def check_min_isr(pool: Pool, topics: Sequence[str], given: str | None, replicas: int | None = None) -> None:
     """Asks for the values that the command has not given. It warns of nothing that it cannot find out."""
     from kstore.cli.inspection.configs import read_values
 
@@ -26,7 +26,7 @@ def check_min_isr(pool: "Pool", topics: Sequence[str], given: str | None, replic
                 warn_of_min_isr(topic, min_isr, replicas or _replicas_of(pool, topic))
 
 
-def _replicas_of(pool: "Pool", topic: str) -> int:
+def _replicas_of(pool: Pool, topic: str) -> int:
     return min((len(each.replica_nodes) for each in pool.metadata([topic]).topics[0].partitions), default=0)
 
 

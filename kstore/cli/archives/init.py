@@ -65,7 +65,7 @@ def _give_up_missing(topic: ArchivedTopic, survey: Survey) -> list[str]:
             has_files = next(topic.store.list_files(files.folder), None) is not None
             stored = files.read_latest_manifest() if has_files else None
             closed, version = stored or (Manifest(topic.name, len(partitions)), None)
-        except (DamagedArchiveError, NotInitializedError):
+        except DamagedArchiveError, NotInitializedError:
             warn(f"{name} has files, but no usable manifest; see `kstore remote rebuild`")
             left_out.append(name)
             continue

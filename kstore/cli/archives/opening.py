@@ -25,7 +25,7 @@ def suggesting_rebuild() -> Iterator[None]:
 
 
 @contextmanager
-def store_of(options: argparse.Namespace) -> "Iterator[ObjectStore]":
+def store_of(options: argparse.Namespace) -> Iterator[ObjectStore]:
     from kstore.client.stores.opening import open_store, without_secrets
 
     refuse_unused_store_options(options, options.url)

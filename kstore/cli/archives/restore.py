@@ -11,7 +11,7 @@ The note and the topic's settings show how far an interrupted run has come, so t
 import os
 import time
 from collections.abc import Callable, Mapping, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from kstore.cli.admin.alter_configs import alter_topics
 from kstore.cli.admin.changes import create_topic
@@ -39,8 +39,6 @@ from kstore.remote.restore_notes import RestoreNote
 SIZE_KEY = "max.message.bytes"
 CLOSED_TO_PRODUCERS = {SIZE_KEY: "0"}
 REPEAT_ADVICE = "Repeat the command to continue the restore"
-
-Result = TypeVar("Result")
 
 
 class Wanted(NamedTuple):
@@ -196,7 +194,7 @@ class Restore:
     def _alter(self, values: Mapping[str, str | None]) -> None:
         alter_topics(self._client, {self._name: values})
 
-    def _retry(self, attempt: Callable[..., Result], *arguments: object) -> Result:
+    def _retry[Result](self, attempt: Callable[..., Result], *arguments: object) -> Result:
         deadline = time.monotonic() + self._wait_s
         while True:
             try:

@@ -4,21 +4,21 @@ import math
 import socket
 import time
 from contextlib import suppress
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.client.connection import ClientConnection
 from kstore.errors import InvalidRequestError, SaslAuthenticationError
 from kstore.protocol.api_keys import api_name
 from kstore.protocol.messages.api_versions import ApiVersionsRequest
-from kstore.protocol.schema import Message, RequestMessage, ResponseType
+from kstore.protocol.schema import Message, RequestMessage
 
 if TYPE_CHECKING:
     from kstore.cli.clients.oauth import OAuthSecurity
     from kstore.client.login import LoginRequests
     from kstore.security.client_security import ClientSecurity
 
-Security: TypeAlias = "ClientSecurity | OAuthSecurity"
+type Security = "ClientSecurity | OAuthSecurity"
 
 DEFAULT_PORT = 9092
 
@@ -54,7 +54,7 @@ def parse_addresses(bootstrap: str) -> list[Address]:
 class BrokerConnection:
     """A connection to one broker. Raises OSError, CommandError."""
 
-    def __init__(self, address: Address, timeout: float, security: "Security | None" = None) -> None:
+    def __init__(self, address: Address, timeout: float, security: Security | None = None) -> None:
         self._name = str(address)
         self._renewal_due_s = math.inf
         self._connection = ClientConnection("kstore-cli")
@@ -94,7 +94,7 @@ class BrokerConnection:
                 security.tokens.forget_token()  # The provider may have replaced its keys.
             raise CommandError(f"{self._name}: login failed: {error}") from None
 
-    def _log_in(self, login: "LoginRequests") -> None:
+    def _log_in(self, login: LoginRequests) -> None:
         from kstore.client.login import VERSION
 
         began_s, response = time.monotonic(), None
@@ -106,7 +106,7 @@ class BrokerConnection:
     def is_session_ending(self) -> bool:
         return time.monotonic() >= self._renewal_due_s
 
-    def send(self, request: RequestMessage[ResponseType], version: int) -> ResponseType:
+    def send[ResponseType: Message](self, request: RequestMessage[ResponseType], version: int) -> ResponseType:
         try:
             encoded = self._connection.request(request, version)
         except OverflowError as error:

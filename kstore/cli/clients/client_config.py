@@ -29,7 +29,7 @@ KEY_PREFIXES = ("ssl.keystore.", "ssl.truststore.")
 SOCKET_KEYS = ("ssl.protocol", "ssl.enabled.protocols", "ssl.cipher.suites")
 
 
-def read_client_file(path: str, *, is_for_librdkafka: bool) -> "ClientProperties | LibrdkafkaFile":
+def read_client_file(path: str, *, is_for_librdkafka: bool) -> ClientProperties | LibrdkafkaFile:
     """Its keys tell the kind of the file. Raises UsageError."""
     try:
         data = Path(path).read_bytes()

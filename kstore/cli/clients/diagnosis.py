@@ -28,7 +28,7 @@ def _ask(address: Address) -> str | None:
     try:
         with closing(BrokerConnection(address, TIMEOUT_S)) as link:
             response = link.send(SaslHandshakeRequest(mechanism=""), 1)
-    except (OSError, CommandError):
+    except OSError, CommandError:
         return f"{address} needs TLS: {CURE} security.protocol=SSL or SASL_SSL" if _speaks_tls(address) else None
     if response.error_code != ERROR_CODES["UNSUPPORTED_SASL_MECHANISM"]:
         return None

@@ -4,15 +4,12 @@ Markers, aborted records and compaction leave offsets without a record, so the s
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import TypeVar
-
-Key = TypeVar("Key")
 
 # Each round reads so many times more offsets.
 GROWTH = 4
 
 
-def offsets_of_last(
+def offsets_of_last[Key](
     count: int, logs: Mapping[Key, range], record_offsets: Callable[[dict[Key, range]], Mapping[Key, Sequence[int]]]
 ) -> dict[Key, int]:
     """`logs` are the offsets of each partition. `record_offsets` returns those with a record, for each given range."""

@@ -10,14 +10,14 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from kstore.cli.clients.options import (
     bootstrap_of,
     client_properties,
     key_values,
 )
-from kstore.cli.clients.refusals import NO_SUCH_TOPIC, no_broker_text, security_hint
+from kstore.cli.clients.refusals import NO_SUCH_TOPIC, NoSuchTopicError, no_broker_text, security_hint
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.places import ARCHIVE_HINT
 from kstore.common.extras import how_to_install
@@ -27,11 +27,10 @@ if TYPE_CHECKING:
     from confluent_kafka import Consumer, KafkaError, Producer, ShareConsumer
     from confluent_kafka.admin import ClusterMetadata
 
-    Client: TypeAlias = Consumer | Producer
+    type Client = Consumer | Producer
 
 # Configuration of librdkafka. A value is text, a number or a callback.
-ClientConfig: TypeAlias = dict[str, Any]
-Made = TypeVar("Made")
+type ClientConfig = dict[str, Any]
 
 RETRY_S = 0.2
 # A client with partitions can deadlock when it returns to the bootstrap address (librdkafka's issue 5476).
@@ -119,7 +118,7 @@ class Connection:
         text = self.own_option(name)
         return default if text is None else text.lower() not in ("false", "f", "0")
 
-    def _on_error(self, error: "KafkaError") -> None:
+    def _on_error(self, error: KafkaError) -> None:
         kinds = self.kafka.KafkaError
         if error.code() == kinds._ALL_BROKERS_DOWN:
             self.is_refused = True
@@ -128,18 +127,18 @@ class Connection:
             if error.code() in (kinds._SSL, kinds._AUTHENTICATION):
                 self._security_error = self.last_error
 
-    def producer(self, config: ClientConfig) -> "Producer":
+    def producer(self, config: ClientConfig) -> Producer:
         return self._make(self.kafka.Producer, NO_REBOOTSTRAP | config)
 
-    def consumer(self, config: ClientConfig) -> "Consumer":
+    def consumer(self, config: ClientConfig) -> Consumer:
         return self._make(self.kafka.Consumer, NO_REBOOTSTRAP | config)
 
-    def share_consumer(self, config: ClientConfig) -> "ShareConsumer":
+    def share_consumer(self, config: ClientConfig) -> ShareConsumer:
         if not hasattr(self.kafka, "ShareConsumer"):
             raise CommandError("a share group needs confluent-kafka 2.15 or later: pip install -U confluent-kafka")
         return self._make(self.kafka.ShareConsumer, NO_REBOOTSTRAP | config)
 
-    def _make(self, client: Callable[[ClientConfig], Made], config: ClientConfig) -> Made:
+    def _make[Made](self, client: Callable[[ClientConfig], Made], config: ClientConfig) -> Made:
         try:
             return client(self.config(config))
         except self.kafka.KafkaException as error:
@@ -147,7 +146,7 @@ class Connection:
         except (TypeError, ValueError) as error:
             raise UsageError(f"{self._source}: {error}") from None
 
-    def explain(self, error: "KafkaError") -> str:
+    def explain(self, error: KafkaError) -> str:
         """A one-line message for an error of the client or the broker."""
         unreachable = (self.kafka.KafkaError._TRANSPORT, self.kafka.KafkaError._ALL_BROKERS_DOWN)
         was_refused = self.last_error or self.is_refused
@@ -175,19 +174,19 @@ class Connection:
             text = self.explain(error.args[0])
             raise CommandError(f"{what}: {text}" if what else text) from None
 
-    def is_failover_error(self, error: "KafkaError") -> bool:
+    def is_failover_error(self, error: KafkaError) -> bool:
         return error.name() in FAILOVER_ERRORS and self._security_error is None
 
-    def through_failover(self, client: "Client", ask: Callable[[], Made]) -> Made:
+    def through_failover[Made](self, client: Client, ask: Callable[[], Made]) -> Made:
         """Calls `ask` until a new leader answers, for at most `failover_timeout`. Raises CommandError."""
         return self._repeat(ask, self.failover_timeout, client=client)
 
-    def at_coordinator(self, group: str, ask: Callable[[], Made]) -> Made:
+    def at_coordinator[Made](self, group: str, ask: Callable[[], Made]) -> Made:
         """Calls `ask` again while the coordinator is being elected or loaded. Raises CommandError."""
         return self._repeat(ask, self.timeout, subject=group)
 
-    def _repeat(
-        self, ask: Callable[[], Made], timeout: float, *, subject: str = "", client: "Client | None" = None
+    def _repeat[Made](
+        self, ask: Callable[[], Made], timeout: float, *, subject: str = "", client: Client | None = None
     ) -> Made:
         deadline = time.monotonic() + timeout
         while True:
@@ -214,7 +213,7 @@ class Connection:
         (thread := threading.Thread(target=run, daemon=True)).start()
         thread.join(timeout_s)
 
-    def wait_for_broker(self, client: "Client") -> None:
+    def wait_for_broker(self, client: Client) -> None:
         """Waits until a broker answers again, after all were down. Raises CommandError."""
         deadline = time.monotonic() + self.failover_timeout
         while not self._is_answered(client):
@@ -222,14 +221,14 @@ class Connection:
                 raise CommandError(self.unreachable())
         self.is_refused = False
 
-    def _is_answered(self, client: "Client") -> bool:
+    def _is_answered(self, client: Client) -> bool:
         try:
             client.list_topics(timeout=min(0.5, self.timeout))
         except self.kafka.KafkaException:
             return False
         return True
 
-    def metadata(self, client: "Client", topic: str | None = None) -> "ClusterMetadata":
+    def metadata(self, client: Client, topic: str | None = None) -> ClusterMetadata:
         """The cluster's metadata. Raises CommandError, also if `topic` does not exist."""
         # Requests all topics, because a request for a single one may create it.
         deadline, is_first = time.monotonic() + self.timeout, not self.was_answered
@@ -248,10 +247,10 @@ class Connection:
                     raise CommandError(hint) from None  # librdkafka may try such a listener until the timeout
                 is_first = False
         if topic is not None and topic not in found.topics:
-            raise CommandError(f"{topic}: {NO_SUCH_TOPIC}")
+            raise NoSuchTopicError(f"{topic}: {NO_SUCH_TOPIC}")
         return found
 
-    def topic_error(self, error: "KafkaError") -> str:
+    def topic_error(self, error: KafkaError) -> str:
         if error.code() == self.kafka.KafkaError.UNKNOWN_TOPIC_OR_PART:
             return NO_SUCH_TOPIC
         return self.explain(error)

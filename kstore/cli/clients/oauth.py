@@ -92,7 +92,7 @@ class TokenSource:
         """The token and its lifetime in seconds."""
         try:
             content = json.loads(body)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             content = None
         match content:
             case {"access_token": str(token)} if status == HTTPStatus.OK and TOKEN.fullmatch(token):

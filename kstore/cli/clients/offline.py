@@ -27,14 +27,14 @@ def offline_text(keys: Collection[Key]) -> str:
 class OfflinePartitions:
     """`since_s` has the monotonic time at which each offline partition was noticed. Each gets one warning."""
 
-    def __init__(self, connection: Connection, client: "Client", consequence: str) -> None:
+    def __init__(self, connection: Connection, client: Client, consequence: str) -> None:
         self._connection = connection
         self._client = client
         self._consequence = consequence
         self._asked_s = time.monotonic()
         self.since_s: dict[Key, float] = {}
 
-    def note(self, metadata: "ClusterMetadata", keys: Collection[Key]) -> None:
+    def note(self, metadata: ClusterMetadata, keys: Collection[Key]) -> None:
         """Looks for the offline ones among `keys`, and forgets all others."""
         topics, self._asked_s = metadata.topics, time.monotonic()
         found = {key: topics[key[0]].partitions.get(key[1]) for key in keys if key[0] in topics}

@@ -33,13 +33,13 @@ def start_offsets(connection: Connection, requested: RequestedOffset, partitions
 
 
 def offsets_at(
-    connection: Connection, consumer: "Consumer", partitions: Collection[Key], timestamp: int
+    connection: Connection, consumer: Consumer, partitions: Collection[Key], timestamp: int
 ) -> dict[Key, int]:
     """The offsets of a time, of EARLIEST_TIMESTAMP or of LATEST_TIMESTAMP, as the consumer sees them."""
     return connection.through_failover(consumer, partial(_ask_once, connection, consumer, partitions, timestamp))
 
 
-def lowest_offsets(connection: Connection, consumer: "Consumer", partitions: Collection[Key]) -> dict[Key, int]:
+def lowest_offsets(connection: Connection, consumer: Consumer, partitions: Collection[Key]) -> dict[Key, int]:
     """The first offsets, with 0 for a partition whose leader waits for its remote storage. Its tail can be read."""
 
     def ask(keys: Collection[Key]) -> dict[Key, int]:
@@ -53,7 +53,7 @@ def lowest_offsets(connection: Connection, consumer: "Consumer", partitions: Col
     return connection.through_failover(consumer, partial(ask, partitions))
 
 
-def _ask_once(connection: Connection, consumer: "Consumer", keys: Collection[Key], timestamp: int) -> dict[Key, int]:
+def _ask_once(connection: Connection, consumer: Consumer, keys: Collection[Key], timestamp: int) -> dict[Key, int]:
     """Raises KafkaException."""
     asked = [connection.kafka.TopicPartition(topic, partition, timestamp) for topic, partition in keys]
     found = consumer.offsets_for_times(asked, timeout=connection.timeout)
@@ -66,6 +66,6 @@ def _ask_once(connection: Connection, consumer: "Consumer", keys: Collection[Key
     return {(each.topic, each.partition): each.offset for each in found}
 
 
-def chosen_partitions(connection: Connection, client: "Client", topic: str, numbers: list[int]) -> list[Key]:
+def chosen_partitions(connection: Connection, client: Client, topic: str, numbers: list[int]) -> list[Key]:
     """The partitions of `topic` with these numbers, or all. Raises CommandError for missing partitions."""
     return choose_partitions(topic, len(connection.metadata(client, topic).topics[topic].partitions), numbers)

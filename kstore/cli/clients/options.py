@@ -116,7 +116,7 @@ def key_values(words: list[str], option: str) -> dict[str, str]:
 
 def client_properties(
     options: argparse.Namespace, *, is_for_librdkafka: bool
-) -> "ClientProperties | LibrdkafkaFile | None":
+) -> ClientProperties | LibrdkafkaFile | None:
     """The file of --config. It is read once, because reading prints remarks."""
     if options.client_config is not None and not hasattr(options, "client_properties"):
         from kstore.cli.clients.client_config import read_client_file

@@ -19,7 +19,7 @@ class Partition(NamedTuple):
     isr: list[int]
     copying: Collection[int] = ()
 
-    def with_adding(self, adding: Collection[int]) -> "Partition":
+    def with_adding(self, adding: Collection[int]) -> Partition:
         return self._replace(copying=[each for each in self.replicas if each in adding and each not in self.isr])
 
     @property

@@ -19,6 +19,7 @@ from kstore.cli.clients.refusals import (
     NO_SUCH_TOPIC,
     NOT_CONTROLLER,
     UNKNOWN_TOPIC,
+    NoSuchTopicError,
     TimedOutError,
     no_broker_text,
     reason,
@@ -28,7 +29,7 @@ from kstore.cli.terminal.errors import CommandError, ProviderError, UsageError
 from kstore.errors.names import error_codes
 from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest
 from kstore.protocol.messages.metadata import MetadataRequest, MetadataResponse
-from kstore.protocol.schema import RequestMessage, ResponseType
+from kstore.protocol.schema import Message, RequestMessage
 
 MAX_IDLE = 4
 METADATA_VERSIONS = range(4, 11)
@@ -46,7 +47,7 @@ class SilenceError(NoResponseError):
     """The broker has accepted the connection, but has not responded to the request."""
 
 
-def _security_of(options: argparse.Namespace) -> "Security | None":
+def _security_of(options: argparse.Namespace) -> Security | None:
     """-X wins over the file. Raises UsageError."""
     own = key_values(getattr(options, "client_options", []), "-X")
     others = [key for key in own if key not in ADDRESS_KEYS and not key.startswith(SECURITY_KEYS)]
@@ -68,7 +69,7 @@ def _security_of(options: argparse.Namespace) -> "Security | None":
 class Pool:
     """`known` has the last address of each broker that was ever in the metadata."""
 
-    def __init__(self, bootstrap: str, timeout: float, security: "Security | None" = None) -> None:
+    def __init__(self, bootstrap: str, timeout: float, security: Security | None = None) -> None:
         self.bootstrap = bootstrap
         self.timeout = timeout
         self.known: dict[int, Address] = {}
@@ -93,7 +94,7 @@ class Pool:
         """For a request. It is shorter than the timeout of the socket, so that the broker's own error arrives."""
         return round(1000 * max(0.8 * self.timeout, self.timeout - 1))
 
-    def ask(
+    def ask[ResponseType: Message](
         self, address: Address, request: RequestMessage[ResponseType], versions: range, *, may_repeat: bool = True
     ) -> ResponseType:
         """Sends the highest of `versions` that the broker has. Raises CommandError.
@@ -117,7 +118,7 @@ class Pool:
             return link
         return None
 
-    def _send(
+    def _send[ResponseType: Message](
         self, address: Address, link: BrokerConnection, request: RequestMessage[ResponseType], versions: range
     ) -> ResponseType:
         is_usable = True
@@ -133,7 +134,7 @@ class Pool:
             else:
                 link.close()
 
-    def ask_any(
+    def ask_any[ResponseType: Message](
         self, request: RequestMessage[ResponseType], versions: range, final: tuple[type[CommandError], ...] = ()
     ) -> ResponseType:
         """Asks the brokers in turn, the last responsive one first. Raises CommandError, at once if it is `final`."""
@@ -162,10 +163,12 @@ class Pool:
         self.known.update({each.node_id: Address(each.host, each.port) for each in response.brokers})
         for topic in response.topics if topics else ():
             if (code := topic.error_code) and not topic.partitions:
-                raise CommandError(f"{topic.name}: {NO_SUCH_TOPIC if code == UNKNOWN_TOPIC else reason(code, None)}")
+                if code == UNKNOWN_TOPIC:
+                    raise NoSuchTopicError(f"{topic.name}: {NO_SUCH_TOPIC}")
+                raise CommandError(f"{topic.name}: {reason(code, None)}")
         return response
 
-    def ask_controller(
+    def ask_controller[ResponseType: Message](
         self, request: RequestMessage[ResponseType], versions: range, *, codes: Callable[[ResponseType], Sequence[int]]
     ) -> ResponseType:
         """Retries while the controller changes. `codes` returns the error codes in a response. Raises CommandError."""
@@ -176,7 +179,7 @@ class Pool:
             lambda response: NOT_CONTROLLER not in codes(response),
         )
 
-    def ask_coordinator(
+    def ask_coordinator[ResponseType: Message](
         self,
         key: str,
         request: RequestMessage[ResponseType],
@@ -208,7 +211,7 @@ class Pool:
             raise failure
         return failure
 
-    def _ask_until_settled(
+    def _ask_until_settled[ResponseType: Message](
         self,
         role: str,
         find: Callable[[], Address | CommandError],

@@ -35,7 +35,7 @@ READER_CONFIG: ClientConfig = {
 
 
 class Reader:
-    def __init__(self, connection: Connection, consumer: "Consumer") -> None:
+    def __init__(self, connection: Connection, consumer: Consumer) -> None:
         self._connection = connection
         self._consumer = consumer
 
@@ -54,7 +54,7 @@ class Reader:
         ends = offsets_at(self._connection, self._consumer, partitions, LATEST_TIMESTAMP)
         return offsets_of_last(count, {key: range(first[key], ends[key]) for key in partitions}, self._record_offsets)
 
-    def _record_offsets(self, ranges: dict[Key, range]) -> "dict[Key, array[int]]":
+    def _record_offsets(self, ranges: dict[Key, range]) -> dict[Key, array[int]]:
         """The offsets within `ranges` that have a record."""
         found = {key: array("q") for key in ranges}
         unfinished = set(ranges)
@@ -72,7 +72,7 @@ class Reader:
                         unfinished.discard(key)
         return found
 
-    def poll(self, most: int) -> "list[Message]":
+    def poll(self, most: int) -> list[Message]:
         with self._connection.errors():
             # Wait in poll() for one record, then take the records that have arrived. consume() alone would wait for
             # all requested records.
@@ -82,7 +82,7 @@ class Reader:
             self._connection.wait_for_broker(self._consumer)
         return messages
 
-    def is_end(self, message: "Message") -> bool:
+    def is_end(self, message: Message) -> bool:
         """True if the error of a message is the end of its partition, false if the client retries it. Raises
         CommandError."""
         error = message.error()

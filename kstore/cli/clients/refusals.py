@@ -61,6 +61,10 @@ class DeniedError(PermanentError):
     """The client lacks a permission."""
 
 
+class NoSuchTopicError(CommandError):
+    """The broker that was asked does not know the topic."""
+
+
 def reason(code: int, message: str | None) -> str:
     known, message = REASONS.get(code), message and own_words(message)
     if known and message and message.lower().rstrip(".") != known:
@@ -90,7 +94,7 @@ def raise_if_refused(*results: HasError) -> None:
 
 def raise_if_topic_refused(topic: str, result: HasError) -> None:
     if result.error_code == UNKNOWN_TOPIC:
-        raise CommandError(f"{topic}: {NO_SUCH_TOPIC}")
+        raise NoSuchTopicError(f"{topic}: {NO_SUCH_TOPIC}")
     if result.error_code:
         raise refusal(result.error_code, result.error_message, topic)
 

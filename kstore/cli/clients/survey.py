@@ -10,11 +10,11 @@ from kstore.cli.clients.broker_connection import Address, UnsupportedRequestErro
 from kstore.cli.clients.options import DEFAULT_TIMEOUT
 from kstore.cli.clients.partition import Partition
 from kstore.cli.clients.pool import NoResponseError, Pool, SilenceError
-from kstore.cli.clients.refusals import NO_SUCH_TOPIC
+from kstore.cli.clients.refusals import NO_SUCH_TOPIC, NoSuchTopicError
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import warn
 from kstore.cli.terminal.places import ByTopic, Key, by_topic, choose_partitions
-from kstore.protocol.schema import RequestMessage, ResponseType
+from kstore.protocol.schema import Message, RequestMessage
 
 MAX_THREADS = 8
 # A list does not wait long for one silent broker, unless --timeout says so.
@@ -53,7 +53,7 @@ class Survey:
             )
         self.partitions = {(name, each.number): each for name in sorted(self.topics) for each in self.topics[name]}
 
-    def aside(self) -> "Survey":
+    def aside(self) -> Survey:
         """A copy for requests that may wait for ZooKeeper or a controller, so that a timeout marks no broker silent."""
         other = copy(self)
         other.silent, other.unreachable, other.notices = dict(self.silent), set(self.unreachable), set()
@@ -62,10 +62,10 @@ class Survey:
     def chosen(self, topic: str, numbers: Sequence[int]) -> list[Key]:
         """These partitions of a topic, or all. Raises CommandError."""
         if topic not in self.topics:
-            raise CommandError(f"{topic}: {NO_SUCH_TOPIC}")
+            raise NoSuchTopicError(f"{topic}: {NO_SUCH_TOPIC}")
         return choose_partitions(topic, len(self.topics[topic]), numbers)
 
-    def ask_each(
+    def ask_each[ResponseType: Message](
         self, requests: Mapping[int, RequestMessage[ResponseType]], versions: range
     ) -> dict[int, ResponseType]:
         """Broker id -> its response, if there is one."""
@@ -92,10 +92,14 @@ class Survey:
             responses = list(map(ask, brokers))
         return {broker: each for broker, each in zip(brokers, responses, strict=True) if each is not None}
 
-    def ask_all(self, request: RequestMessage[ResponseType], versions: range) -> dict[int, ResponseType]:
+    def ask_all[ResponseType: Message](
+        self, request: RequestMessage[ResponseType], versions: range
+    ) -> dict[int, ResponseType]:
         return self.ask_each(dict.fromkeys(self.brokers, request), versions)
 
-    def ask_one(self, request: RequestMessage[ResponseType], versions: range) -> ResponseType | None:
+    def ask_one[ResponseType: Message](
+        self, request: RequestMessage[ResponseType], versions: range
+    ) -> ResponseType | None:
         """Asks the controller, or another broker if that one is silent."""
         for broker in sorted(self.brokers, key=lambda each: each != self.controller_id):
             response = self.ask_each({broker: request}, versions).get(broker)
@@ -103,7 +107,7 @@ class Survey:
                 return response
         return None
 
-    def ask_leaders(
+    def ask_leaders[ResponseType: Message](
         self, keys: Iterable[Key], request_for: Callable[[ByTopic], RequestMessage[ResponseType]], versions: range
     ) -> list[ResponseType]:
         """Leaves out partitions without a leader."""

@@ -5,7 +5,6 @@ import logging
 import os
 import sys
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cluster.zk.security import Security
@@ -13,8 +12,6 @@ from kstore.cluster.zk.session import ZkSession
 from kstore.errors import ConfigError, KstoreError
 from kstore.server.config.cluster.zookeeper_security import zookeeper_security
 from kstore.server.config.server_config import ServerConfig
-
-Result = TypeVar("Result")
 
 
 def security_from_environment() -> Security:
@@ -26,7 +23,7 @@ def security_from_environment() -> Security:
     return zookeeper_security({}, os.environ, refuse, lambda warning: print(f"kstore: {warning}", file=sys.stderr))
 
 
-def in_session(
+def in_session[Result](
     work: Callable[[ZkSession], Awaitable[Result]],
     connect: str,
     timeout: float,
@@ -75,7 +72,7 @@ def read_server_config(path: str) -> ServerConfig:
         raise UsageError(str(error)) from None
 
 
-def in_session_of_broker(
+def in_session_of_broker[Result](
     work: Callable[[ZkSession], Awaitable[Result]], config: ServerConfig, timeout: float
 ) -> Result:
     """`in_session` with the address and the login of a broker."""

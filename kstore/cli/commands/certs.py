@@ -107,7 +107,7 @@ def subjects_of(options: argparse.Namespace) -> dict[str, list[str]]:
     return subjects
 
 
-def open_authority(directory: Path, now: datetime.datetime) -> "Identity":
+def open_authority(directory: Path, now: datetime.datetime) -> Identity:
     from kstore.security.authority import Identity, create_authority
 
     key, certificate = directory / f"{AUTHORITY}.key", directory / f"{AUTHORITY}.pem"

@@ -185,7 +185,7 @@ def add_groups(parser: argparse.ArgumentParser, count: str = "+") -> None:
 
 
 @contextmanager
-def connect(options: argparse.Namespace, topics: list[str] | None = None) -> "Iterator[Survey]":
+def connect(options: argparse.Namespace, topics: list[str] | None = None) -> Iterator[Survey]:
     from kstore.cli.clients.pool import Pool
     from kstore.cli.clients.survey import Survey
 
@@ -193,7 +193,7 @@ def connect(options: argparse.Namespace, topics: list[str] | None = None) -> "It
         yield Survey(pool, topics)
 
 
-def find_group(survey: "Survey", name: str) -> "Group":
+def find_group(survey: Survey, name: str) -> Group:
     from kstore.cli.inspection.groups import read_group
 
     try:
@@ -233,7 +233,7 @@ def run_describe(options: argparse.Namespace) -> int:
     return 0
 
 
-def print_group(survey: "Survey", options: argparse.Namespace, group: "Group") -> None:
+def print_group(survey: Survey, options: argparse.Namespace, group: Group) -> None:
     from kstore.cli.inspection.groups import SHARE
 
     members = [member_row(each) for each in group.members or ()]
@@ -249,7 +249,7 @@ def print_group(survey: "Survey", options: argparse.Namespace, group: "Group") -
         print_table(SHARE_COLUMNS if group.type == SHARE else OFFSET_COLUMNS, offsets)
 
 
-def member_row(member: "Member") -> JsonObject:
+def member_row(member: Member) -> JsonObject:
     return {
         "member": member.id,
         "instance": member.instance,
@@ -259,7 +259,7 @@ def member_row(member: "Member") -> JsonObject:
     }
 
 
-def offset_rows(survey: "Survey", group: "Group") -> list[JsonObject]:
+def offset_rows(survey: Survey, group: Group) -> list[JsonObject]:
     """The rows whose sum `groups list` and the console show, with the age of each lag."""
     from kstore.cli.clients.survey import short_timeout
     from kstore.cli.inspection.group_times import read_lag_ages_ms
@@ -317,7 +317,7 @@ def run_reset(options: argparse.Namespace) -> int:
 
 
 def plan(
-    survey: "Survey", options: argparse.Namespace, partitions: list[Key], committed: dict[Key, int]
+    survey: Survey, options: argparse.Namespace, partitions: list[Key], committed: dict[Key, int]
 ) -> dict[Key, int]:
     from kstore.cli.inspection.offsets import read_bounds
     from kstore.cli.inspection.records import find_place
@@ -330,7 +330,7 @@ def plan(
     return {key: each.within(committed.get(key, each.first_offset) + options.by) for key, each in bounds.items()}
 
 
-def execute(survey: "Survey", group: "Group", offsets: dict[Key, int], *, as_share_group: bool) -> None:
+def execute(survey: Survey, group: Group, offsets: dict[Key, int], *, as_share_group: bool) -> None:
     from kstore.cli.admin.changes import commit_offsets, set_start_offsets
     from kstore.cli.inspection.groups import SHARE
 

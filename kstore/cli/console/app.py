@@ -57,7 +57,7 @@ def _manual_page(request: Request) -> Response:
 
 
 class Console:
-    def __init__(self, pool: Pool, registry: "Registry | None", *, may_write: bool) -> None:
+    def __init__(self, pool: Pool, registry: Registry | None, *, may_write: bool) -> None:
         self._pool = pool
         self._may_write = may_write
         self._monitor = Monitor(pool)
@@ -127,7 +127,7 @@ class Console:
             return {"question": plan.question, "details": plan.details}
         try:
             return {"result": plan.carry_out(), "details": plan.details}
-        except (TimedOutError, NoResponseError):
+        except TimedOutError, NoResponseError:
             return {"result": UNCONFIRMED, "details": plan.details, "is_unconfirmed": True}
         finally:
             self._is_due.set()

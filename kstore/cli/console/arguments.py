@@ -3,18 +3,15 @@
 import argparse
 import re
 from collections.abc import Sequence
-from typing import TypeVar
 
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.places import RequestedOffset, parse_offset
 from kstore.model import JsonObject
 
-Value = TypeVar("Value", str, int, bool)
-
 KINDS = {str: "text", int: "a whole number", bool: "true or false"}
 
 
-def optional(body: JsonObject, name: str, kind: type[Value]) -> Value | None:
+def optional[Value: (str, int, bool)](body: JsonObject, name: str, kind: type[Value]) -> Value | None:
     value = body.get(name)
     if value is not None and type(value) is not kind:
         raise UsageError(f"{name} must be {KINDS[kind]}, not {value!r:.60}")

@@ -77,7 +77,7 @@ def locate(pool: Pool, body: JsonObject) -> JsonObject:
     }
 
 
-def step(pool: Pool, body: JsonObject, registry: "Registry | None" = None) -> JsonObject:
+def step(pool: Pool, body: JsonObject, registry: Registry | None = None) -> JsonObject:
     """At most a page of matching records, the oldest first, and [partition, next offset, end] of the responses."""
     query, positions = Query(body, registry), arguments.number_rows(body, "positions", "partition", "offset")
     follows = arguments.optional(body, "follow", bool)
@@ -136,7 +136,7 @@ def _records_at(chunk: Chunk, offsets: list[int]) -> Iterator[Record]:
     return islice((each for each in chunk.records() if each.offset in wanted), len(wanted))
 
 
-def step_back(pool: Pool, body: JsonObject, registry: "Registry | None" = None) -> JsonObject:
+def step_back(pool: Pool, body: JsonObject, registry: Registry | None = None) -> JsonObject:
     """The last matching records in one window of offsets of each partition. A window may be left out, for time or size.
 
     The records before `position` are still to be read. `timestamps` are those of a few records from there on.
@@ -170,7 +170,7 @@ def step_back(pool: Pool, body: JsonObject, registry: "Registry | None" = None) 
     }
 
 
-def download(pool: Pool, body: JsonObject, registry: "Registry | None" = None) -> JsonObject:
+def download(pool: Pool, body: JsonObject, registry: Registry | None = None) -> JsonObject:
     """Whole records as JSON Lines. A step returns the first few of the ascending `places`, from one partition."""
     query, places = Query(body, registry), arguments.number_rows(body, "places", "partition", "offset")
     if not places:

@@ -18,7 +18,7 @@ SHOWN_HEADERS, SHOWN_HEADER_CHARACTERS = 100, 4 * 1024
 class Query:
     """`undecoded` is the reason why the filter has seen only the bytes of some record, and may have missed it."""
 
-    def __init__(self, body: JsonObject, registry: "Registry | None") -> None:
+    def __init__(self, body: JsonObject, registry: Registry | None) -> None:
         """Raises UsageError."""
         self.topic = arguments.text(body, "topic")
         self.isolation = READ_UNCOMMITTED if arguments.optional(body, "uncommitted", bool) else READ_COMMITTED

@@ -2,8 +2,8 @@
 
 import time
 from collections.abc import Callable, Iterable, Iterator
-from itertools import islice
-from typing import Concatenate, ParamSpec, TypeVar
+from itertools import batched
+from typing import Concatenate
 
 from kstore.cli.clients.broker_connection import UnsupportedRequestError
 from kstore.cli.clients.cluster_client import ClusterClient
@@ -11,10 +11,6 @@ from kstore.cli.clients.pool import RETRY_S
 from kstore.cli.clients.refusals import PermanentError
 from kstore.cli.clients.survey import Survey
 from kstore.cli.terminal.errors import CommandError
-
-Item = TypeVar("Item")
-Result = TypeVar("Result")
-Arguments = ParamSpec("Arguments")
 
 # The topics, groups or quotas in one request. More would need much memory, or take longer than the timeout.
 CHUNK_SIZE = 100
@@ -26,7 +22,7 @@ class Session:
         self.wait_s = wait_s
         self.survey = Survey(client)
 
-    def retry(
+    def retry[**Arguments, Result](
         self,
         attempt: Callable[Concatenate[Survey, Arguments], Result],
         *arguments: Arguments.args,
@@ -47,7 +43,5 @@ class Session:
             has_failed = True
 
 
-def chunks(items: Iterable[Item], size: int = CHUNK_SIZE) -> Iterator[list[Item]]:
-    rest = iter(items)
-    while chunk := list(islice(rest, size)):
-        yield chunk
+def chunks[Item](items: Iterable[Item], size: int = CHUNK_SIZE) -> Iterator[list[Item]]:
+    return map(list, batched(items, size))

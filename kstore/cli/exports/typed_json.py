@@ -3,18 +3,16 @@
 from dataclasses import is_dataclass
 from functools import cache
 from types import UnionType
-from typing import Any, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, get_args, get_origin, get_type_hints
 
 from kstore.model import LONG_MAX
-
-Value = TypeVar("Value")
 
 KIND_NAMES = {dict: "an object", list: "a list", str: "a string", int: "an integer", float: "a number", bool: "a flag"}
 
 _fields_of = cache(get_type_hints)
 
 
-def from_json(kind: type[Value], document: object) -> Value:
+def from_json[Value](kind: type[Value], document: object) -> Value:
     """No integer may be negative. Raises ValueError, which names the place of the mistake."""
     value: Value = _convert(kind, document, "")
     return value

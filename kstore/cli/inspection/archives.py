@@ -18,7 +18,7 @@ SHARED_KINDS = (
     ProblemKind.LATE_UPLOADS,
 )
 
-Archives = Mapping[Key, DescribeClusterResponse.PartitionArchive]
+type Archives = Mapping[Key, DescribeClusterResponse.PartitionArchive]
 
 
 def archive_rows(archives: Archives) -> list[JsonObject]:

@@ -16,7 +16,7 @@ VERSIONS = range(1, 4)
 SOURCES = {1: "topic", 2: "broker", 3: "cluster", 4: "file"}
 DEFAULT = "default"
 
-Values = dict[str, str]
+type Values = dict[str, str]
 
 
 def read_topic_configs(

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from kstore.cli.clients.broker_connection import UnsupportedRequestError
 from kstore.cli.clients.partition import Partition
@@ -40,10 +40,10 @@ DEAD = "Dead"
 NOT_OF_THAT_TYPE = error_codes("GROUP_ID_NOT_FOUND", "UNSUPPORTED_VERSION")
 ONE_GROUP_VERSIONS, MANY_GROUPS_VERSIONS = range(2, 8), range(8, 9)
 
-NewerResponse: TypeAlias = ConsumerGroupDescribeResponse | ShareGroupDescribeResponse
-NewerGroup: TypeAlias = ConsumerGroupDescribeResponse.DescribedGroup | ShareGroupDescribeResponse.DescribedGroup
-Commits: TypeAlias = OffsetFetchResponse | OffsetFetchResponse.OffsetFetchResponseGroup
-StartOffsets: TypeAlias = DescribeShareGroupOffsetsResponse.DescribeShareGroupOffsetsResponseGroup
+type NewerResponse = ConsumerGroupDescribeResponse | ShareGroupDescribeResponse
+type NewerGroup = ConsumerGroupDescribeResponse.DescribedGroup | ShareGroupDescribeResponse.DescribedGroup
+type Commits = OffsetFetchResponse | OffsetFetchResponse.OffsetFetchResponseGroup
+type StartOffsets = DescribeShareGroupOffsetsResponse.DescribeShareGroupOffsetsResponseGroup
 
 
 class Member(NamedTuple):

@@ -16,7 +16,7 @@ UNDER_REPLICATED, UNAVAILABLE, UNREADABLE = 3, 4, 5
 STATES = (OFFLINE, UNDER_MIN_ISR, SHORT)
 MAX_RUNS = 6
 # Broker id -> its address and rack.
-Nodes = Mapping[int, tuple[str, str | None]]
+type Nodes = Mapping[int, tuple[str, str | None]]
 
 
 class Status(NamedTuple):
@@ -31,8 +31,8 @@ class Status(NamedTuple):
     min_isr: Mapping[str, int]
     # The number of partitions for which a move is still copying a replica.
     moving: int
-    quorum: "Quorum | None" = None
-    problems: "Problems | None" = None
+    quorum: Quorum | None = None
+    problems: Problems | None = None
 
     def count_failing(self, state: str) -> int:
         return sum(row["state"] == state for row in self.failing)
@@ -91,7 +91,7 @@ def topics_out_of_sync(partitions: Sequence[Partition]) -> list[str]:
     return sorted({each.topic for each in partitions if each.lacks_replicas or each.copying})
 
 
-def with_quorum(status: Status, quorum: "Quorum | None") -> Status:
+def with_quorum(status: Status, quorum: Quorum | None) -> Status:
     """Under KRaft controllers the metadata names any broker as the controller, because all of them forward."""
     if quorum is None or (len(quorum.voters) == 1 and quorum.leader == status.controller):
         return status
@@ -100,7 +100,7 @@ def with_quorum(status: Status, quorum: "Quorum | None") -> Status:
 
 
 def with_problems(
-    status: Status, problems: "Problems", silent: Collection[int] = (), seen_ms: Mapping[int, int] | None = None
+    status: Status, problems: Problems, silent: Collection[int] = (), seen_ms: Mapping[int, int] | None = None
 ) -> Status:
     """`seen_ms` is the time of each broker's last response, as far as it is known."""
     silent = () if problems.is_unreachable else silent

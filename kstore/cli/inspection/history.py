@@ -9,7 +9,7 @@ KEPT_S = 15 * 60
 TREND_S = 60
 
 # Such as ("rate", "orders") or ("group", "billing"). The cluster has ("rate", "") and ("lag", "").
-Series = tuple[str, str]
+type Series = tuple[str, str]
 
 
 class History:

@@ -1,7 +1,6 @@
 """The offsets of partitions, from their leaders."""
 
 from collections.abc import Collection, Iterable
-from typing import TypeAlias
 
 from kstore.cli.clients.survey import Survey
 from kstore.cli.terminal.places import Bounds, ByTopic, Key, require
@@ -17,7 +16,7 @@ ANY_REPLICA = -2
 # A working leader may not know an offset yet.
 ANSWERS = {NONE, OffsetNotAvailableError.code}
 
-Result: TypeAlias = ListOffsetsResponse.ListOffsetsPartitionResponse
+type Result = ListOffsetsResponse.ListOffsetsPartitionResponse
 
 
 def offsets_at(

@@ -313,13 +313,13 @@ class Problems(NamedTuple):
             found.setdefault(WORDINGS[ProblemKind.NO_CONTACT].title, "warn")
         return [{"title": title, "tone": tone} for title, tone in found.items()]
 
-    def with_silent(self, since_ms: Mapping[int, int]) -> "Problems":
+    def with_silent(self, since_ms: Mapping[int, int]) -> Problems:
         """Adds the brokers that are not in the cluster, or have not responded. A time of -1 is unknown."""
         kind = DescribeClusterResponse.BrokerProblem
         silent = [_row(kind(kind=SILENT_BROKER, since_ms=each), broker) for broker, each in since_ms.items()]
         return self._replace(rows=_merged([*self.rows, *silent]))
 
-    def with_differences(self, survey: Survey) -> "Problems":
+    def with_differences(self, survey: Survey) -> Problems:
         """Adds the versions, the stores and the retention defaults in which the brokers differ."""
         defaults = {} if self.has_broker_out_of_touch else read_defaults(survey.aside())
         rows = [*self.rows, *_difference(OTHER_VERSIONS, self.versions), *_difference(OTHER_STORES, self.stores)]
@@ -404,7 +404,7 @@ def _wrong_clocks(times_ms: Mapping[int, int], tolerance_s: float) -> Iterator[J
             yield _row(DescribeClusterResponse.BrokerProblem(kind=WRONG_CLOCK, since_ms=-1, detail=detail), broker)
 
 
-def _row(problem: "DescribeClusterResponse.BrokerProblem", broker: int) -> JsonObject:
+def _row(problem: DescribeClusterResponse.BrokerProblem, broker: int) -> JsonObject:
     wording = WORDINGS.get(problem.kind, NEWER_KIND)
     if problem.kind == ProblemKind.EXPIRING_CERTIFICATE and " has expired on " in (problem.detail or ""):
         wording = wording._replace(title="Certificate expired", tone="bad")

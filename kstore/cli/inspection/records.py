@@ -29,7 +29,7 @@ FAILOVER = error_codes("NOT_LEADER_OR_FOLLOWER", "LEADER_NOT_AVAILABLE", "OFFSET
 class Chunk:
     """The response for one partition. After the last record of `records`, `next_offset` is the place to continue."""
 
-    def __init__(self, key: Key, offset: int, result: "FetchResponse.PartitionData", isolation: int) -> None:
+    def __init__(self, key: Key, offset: int, result: FetchResponse.PartitionData, isolation: int) -> None:
         self.key = key
         self.next_offset = offset
         self.is_out_of_range = result.error_code == OffsetOutOfRangeError.code
@@ -108,7 +108,7 @@ def find_place(
     return offsets_of_last(-requested.number, logs, partial(_record_offsets, survey, isolation))
 
 
-def _record_offsets(survey: Survey, isolation: int, ranges: dict[Key, range]) -> "dict[Key, array[int]]":
+def _record_offsets(survey: Survey, isolation: int, ranges: dict[Key, range]) -> dict[Key, array[int]]:
     found = {key: array("q") for key in ranges}
     for key, record in RangeReader(survey, ranges, isolation):
         found[key].append(record.offset)

@@ -17,7 +17,7 @@ from kstore.server.config.listener_security import CONTROLLER_MECHANISM
 from kstore.server.config.server_config import GROUP_PROTOCOLS, ONE_BROKER_DEFAULTS
 
 # A value of None removes its key.
-Changes = dict[str, str | None]
+type Changes = dict[str, str | None]
 
 KRAFT_KEYS = ("process.roles", "controller.quorum.", LISTENER_NAMES, CONTROLLER_MECHANISM, "early.start.listeners")
 FACTORS = (

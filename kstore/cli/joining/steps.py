@@ -9,7 +9,6 @@
 import sys
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import nullcontext
-from typing import TypeVar
 
 from kstore.cli.clients.zookeeper import in_session
 from kstore.cli.joining.access import check_access
@@ -29,8 +28,6 @@ from kstore.server.config.properties_file import read_properties
 from kstore.server.config.server_config import GROUP_PROTOCOLS, ServerConfig, with_providers
 from kstore.server.config.stored_passwords import to_stored
 from kstore.server.metadata.tiered_refusals import refuse_tiered
-
-Result = TypeVar("Result")
 
 TIMEOUT_S = 30.0
 NEXT_STEPS = (
@@ -118,7 +115,9 @@ class Join:
         directories.remove_metadata()
         print(f"joined. {NEXT_STEPS}")
 
-    def _in_session(self, work: Callable[[Joining], Awaitable[Result]], *, makes_chroot: bool = False) -> Result:
+    def _in_session[Result](
+        self, work: Callable[[Joining], Awaitable[Result]], *, makes_chroot: bool = False
+    ) -> Result:
         security, connect = self._config.zookeeper_security, self._config.zookeeper_connect or ""
         version = f"offset={self._image.offset} set.acl={security.set_acl}"
 

@@ -1,6 +1,7 @@
 """Starts, redirects and cancels reassignments (KIP-455). The functions return the reason of each refusal."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import batched
 
 from kstore.cli.clients.broker_connection import UnsupportedRequestError
 from kstore.cli.clients.cluster_client import ClusterClient
@@ -75,9 +76,9 @@ def _alter(
     client: ClusterClient, target: Mapping[Key, Sequence[int] | None], *, keeps_counts: bool = False
 ) -> dict[Key, str]:
     """A target of None cancels."""
-    items, refused = sorted(target.items()), dict[Key, str]()
-    for first in range(0, len(items), PARTITIONS_PER_REQUEST):
-        refused |= _alter_some(client, dict(items[first : first + PARTITIONS_PER_REQUEST]), keeps_counts)
+    refused: dict[Key, str] = {}
+    for some in batched(sorted(target.items()), PARTITIONS_PER_REQUEST):
+        refused |= _alter_some(client, dict(some), keeps_counts)
     return refused
 
 

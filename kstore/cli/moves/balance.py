@@ -13,7 +13,7 @@ from itertools import pairwise
 from kstore.cli.terminal.places import Key
 
 # The broker that gives a seat, and the one that takes it.
-Pair = tuple[int, int]
+type Pair = tuple[int, int]
 # The node of the graph through which a chain that has two ends becomes a cycle.
 OUTSIDE = -1
 # An even topic outweighs any difference in the totals, and even totals outweigh the changes of any chain.

@@ -9,8 +9,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from kstore.cli.moves.balance import Balance
 from kstore.cli.terminal.places import Key
 
-Placement = dict[Key, list[int]]
-Racks = Mapping[int, str | None]
+type Placement = dict[Key, list[int]]
+type Racks = Mapping[int, str | None]
 
 
 def spread(
@@ -41,7 +41,7 @@ def evacuate(
     return _complete(_Replicas(current, kept, others, racks, may_move_all=False), {k: len(current[k]) for k in kept})
 
 
-def _complete(replicas: "_Replicas", wanted: Mapping[Key, int]) -> Placement:
+def _complete(replicas: _Replicas, wanted: Mapping[Key, int]) -> Placement:
     for key, count in wanted.items():
         replicas.fill(key, count)
     replicas.even_out()

@@ -5,7 +5,7 @@ import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from kstore.cli.clients.options import DEFAULT_TIMEOUT
 from kstore.cli.clients.pool import Pool
@@ -33,8 +33,6 @@ SLOW_COPY = "the new replicas fetch nothing, or less than producers write. Check
 # The brokers spend at most this share of their time on the questions of this command.
 BUSY_SHARE = 0.2
 
-Value = TypeVar("Value")
-
 
 class Deadline(NamedTuple):
     """The limit of --wait, which all steps of a command share."""
@@ -43,7 +41,7 @@ class Deadline(NamedTuple):
     end_s: float
 
     @classmethod
-    def after(cls, seconds: float | None) -> "Deadline":
+    def after(cls, seconds: float | None) -> Deadline:
         seconds = math.inf if seconds is None else seconds
         return cls(seconds, time.monotonic() + seconds)
 
@@ -51,16 +49,16 @@ class Deadline(NamedTuple):
     def has_passed(self) -> bool:
         return time.monotonic() >= self.end_s
 
-    def with_grace(self) -> "Deadline":
+    def with_grace(self) -> Deadline:
         return self._replace(end_s=max(self.end_s, time.monotonic() + GRACE_S))
 
-    def for_step(self, seconds: float) -> "Deadline":
+    def for_step(self, seconds: float) -> Deadline:
         return min(self.with_grace(), self.after(seconds), key=lambda each: each.end_s)
 
     def error(self, obstacle: str) -> CommandError:
         return CommandError(f"not finished after {self.seconds:g} s: {obstacle}")
 
-    def retry(self, step: Callable[[], Value]) -> Value:
+    def retry[Value](self, step: Callable[[], Value]) -> Value:
         """Repeats a short step that fails, for example because the controller changes. Raises CommandError."""
         results: list[Value] = []
         self.for_step(FAILOVER_S).wait_until(lambda: results.append(step()))

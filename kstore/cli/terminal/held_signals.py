@@ -10,9 +10,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from types import FrameType, TracebackType
-from typing import Self, TypeVar
-
-Item = TypeVar("Item")
+from typing import Self
 
 
 class HeldSignals:
@@ -38,7 +36,7 @@ class HeldSignals:
             # Restore the handler. After a signal use the default action, because no work is left to protect.
             signal.signal(number, signal.SIG_DFL if self.is_asked else handler)
 
-    def read(self, items: Iterable[Item]) -> Iterator[Item]:
+    def read[Item](self, items: Iterable[Item]) -> Iterator[Item]:
         """Yields `items`. A signal that arrives while waiting for the next item is raised at once."""
         iterator = iter(items)
         while True:

@@ -11,7 +11,7 @@ import sys
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, TextIO
 
-Row = Mapping[str, Any]
+type Row = Mapping[str, Any]
 
 # Compact JSON: without spaces after separators, the dump of a large segment is a tenth smaller.
 _encode_compact = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode

@@ -21,7 +21,7 @@ from kstore.model import LONG_MAX
 # A topic and the number of a partition.
 Key = tuple[str, int]
 # Topic -> numbers of partitions.
-ByTopic = dict[str, list[int]]
+type ByTopic = dict[str, list[int]]
 BEGINNING = "beginning"
 END = "end"
 NAMES = {"beginning": BEGINNING, "earliest": BEGINNING, "end": END, "latest": END}

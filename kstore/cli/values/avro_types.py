@@ -22,7 +22,7 @@ EXACT = Context(prec=MAX_PREC)
 # The limit for the scale and for the bytes of a decimal, because its text takes quadratic time.
 MAX_DECIMAL_SIZE = 20_000
 
-Schema = Mapping[str, object]
+type Schema = Mapping[str, object]
 
 
 def _shorten_float(value: float, *_schemas: Schema) -> float:

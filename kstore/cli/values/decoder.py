@@ -47,7 +47,7 @@ def undecoded(data: bytes, schema_id: SchemaId | None = None, error: str | None 
 class Decoder:
     """For the records of one topic."""
 
-    def __init__(self, topic: str, registry: "Registry | None", key_form: str = AUTO, value_form: str = AUTO) -> None:
+    def __init__(self, topic: str, registry: Registry | None, key_form: str = AUTO, value_form: str = AUTO) -> None:
         from kstore.cli.values.internal_topics import decoder_of
 
         self._internal = decoder_of(topic, is_control=False)
@@ -55,7 +55,7 @@ class Decoder:
         self._topic = topic
         self._forms = {"key": key_form, "value": value_form}
 
-    def decode(self, record: "Record", part: str) -> Content | None:
+    def decode(self, record: Record, part: str) -> Content | None:
         """`part` is one of PARTS. None is null."""
         data, form, framed = record.key if part == "key" else record.value, self._forms[part], None
         if data is None:
@@ -87,7 +87,7 @@ class Decoder:
             raise DecodeError(f"the bytes do not fit schema {schema_id}: {str(error) or repr(error):.200}") from None
         return Content(data, _checked_json(text) if form == JSON else text, form, schema_id)
 
-    def _internal_json(self, record: "Record", part: str) -> str:
+    def _internal_json(self, record: Record, part: str) -> str:
         from kstore.cli.values.internal_topics import decode
 
         assert self._internal is not None

@@ -105,7 +105,7 @@ class RecordFilter:
         self._fields = list(map(parse_field, fields))
         self.has_conditions = bool(search or self._key or fields)
 
-    def is_match(self, record: "Record", decode: Decode) -> bool:
+    def is_match(self, record: Record, decode: Decode) -> bool:
         if self._key is not None and not _is_key(decode(record, "key"), self._key):
             return False
         if self._search is None and not self._fields:

@@ -12,9 +12,9 @@ ID_MAGIC, ID_END = b"\0", 5
 GUID_MAGIC, GUID_END = b"\1", 17
 
 # A number, or a GUID.
-SchemaId = int | str
+type SchemaId = int | str
 # Returns the JSON text of a payload. For wrong bytes it raises any error of the format's library.
-ReadPayload = Callable[[bytes], str]
+type ReadPayload = Callable[[bytes], str]
 
 
 class DecodeError(Exception):

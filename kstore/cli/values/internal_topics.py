@@ -25,7 +25,7 @@ class Decoded(NamedTuple):
     fields: JsonObject
 
 
-Decoder = Callable[[Record], Decoded]
+type Decoder = Callable[[Record], Decoded]
 
 
 def plain_message(message: Message, version: int) -> JsonObject:

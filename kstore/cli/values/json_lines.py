@@ -20,7 +20,7 @@ from kstore.model import JsonObject
 if TYPE_CHECKING:
     from kstore._native.batches.record import Record
 
-Decode = Callable[["Record", str], Content | None]
+type Decode = Callable[[Record, str], Content | None]
 
 # The ends of the names of the fields that say how a key or value was decoded.
 DETAILS = ("format", "schema_id", "error")
@@ -49,16 +49,16 @@ def details_of(content: Content | None) -> tuple[str | int | None, ...]:
     return (None, None, None) if content is None else (content.form, content.schema_id, content.error)
 
 
-def header_rows(record: "Record") -> list[JsonObject]:
+def header_rows(record: Record) -> list[JsonObject]:
     return [put_bytes({"key": name}, "value", value) for name, value in record.headers]
 
 
-def export_line(partition: int, record: "Record", decode: Decode | None) -> str:
+def export_line(partition: int, record: Record, decode: Decode | None) -> str:
     timestamp = record.timestamp if record.timestamp >= 0 else None
     return json_line({"partition": partition, "offset": record.offset, "timestamp": timestamp}, record, decode)
 
 
-def json_line(row: JsonObject, record: "Record", decode: Decode | None) -> str:
+def json_line(row: JsonObject, record: Record, decode: Decode | None) -> str:
     """Adds the key, the value and the headers to `row`."""
     if decode is None:
         put_bytes(row, "key", record.key)

@@ -38,7 +38,7 @@ def should_decode(options: argparse.Namespace) -> bool:
     return options.schema_registry is not None or bool(options.key_format or options.value_format)
 
 
-def open_registry(url: str | None) -> "Registry | None":
+def open_registry(url: str | None) -> Registry | None:
     """It sends no request yet. Raises CommandError."""
     if url is None:
         return None
@@ -83,7 +83,7 @@ class Decoding:
     def _of_partition(self, topic: str, partition: int) -> Decode:
         decoder = Decoder(topic, self._registry, *self._forms)
 
-        def decode(record: "Record", part: str) -> Content | None:
+        def decode(record: Record, part: str) -> Content | None:
             content = decoder.decode(record, part)
             if content is not None and content.error is not None:
                 self._warn(f"{topic}-{partition}, offset {record.offset}: the {part} is not decoded", content.error)

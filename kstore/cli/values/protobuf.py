@@ -37,7 +37,7 @@ class _LenientPrinter(_Printer):  # type: ignore[misc]
     def _MessageToJsonObject(self, message: Message) -> object:
         try:
             return super()._MessageToJsonObject(message)
-        except (DecodeError, OverflowError, SerializeToJsonError, TypeError, ValueError):
+        except DecodeError, OverflowError, SerializeToJsonError, TypeError, ValueError:
             if not message.DESCRIPTOR.full_name.startswith("google.protobuf."):
                 raise
             return self._RegularMessageToJsonObject(message, {})

@@ -11,7 +11,7 @@ from base64 import b64decode
 from collections.abc import Callable
 from contextlib import suppress
 from functools import lru_cache, partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from cachetools import TTLCache
 from confluent_kafka.schema_registry import Schema, SchemaRegistryClient, SchemaRegistryError
@@ -32,8 +32,6 @@ OF_OTHER_SUBJECT = (400, 403, NOT_FOUND, 422)
 SOURCE, COMPILED = None, "serialized"
 CONTEXT = re.compile(r":\.[^:]*:")
 MAP_FIELD = re.compile(r"\bmap\s*<")
-
-Response = TypeVar("Response")
 
 
 class SchemaReader(NamedTuple):
@@ -129,7 +127,7 @@ class Registry:
         except SchemaRegistryError as error:
             return bool(error.http_status_code != NOT_FOUND)
 
-    def _ask(self, what: str, request: Callable[[], Response]) -> Response:
+    def _ask[Response](self, what: str, request: Callable[[], Response]) -> Response:
         registry = f"the schema registry {self._url}"
         try:
             return request()

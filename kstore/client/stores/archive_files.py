@@ -190,7 +190,12 @@ class ArchiveFiles:
         """Reads adjacent blocks of one object with one request."""
         with self._naming(name := run[0].row.name):
             return list(
-                map(_loaded, run, self._read_parts(name, run[0].block.position, [each.block.size for each in run]))
+                map(
+                    _loaded,
+                    run,
+                    self._read_parts(name, run[0].block.position, [each.block.size for each in run]),
+                    strict=True,
+                )
             )
 
     def read_object(self, row: Row) -> LoadedBlock:

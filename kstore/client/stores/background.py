@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
-from typing import Generic, TypeVar
 
 from kstore.errors import KstoreError
 
@@ -17,8 +16,6 @@ AHEAD_BYTES = 32 << 20
 # Polars installs a signal handler with which Ctrl-C interrupts only a wait that has a timeout.
 LONGEST_WAIT_S = 1_000_000
 
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 
 _of_thread = threading.local()
 
@@ -29,7 +26,7 @@ def is_abandoned() -> bool:
     return call is not None and call.is_abandoned
 
 
-class Call(Generic[Result]):
+class Call[Result]:
     """Begins at once, in a thread of its own. Without that thread, for example after a fork, `result` does the work."""
 
     def __init__(self, work: Callable[[], Result]) -> None:
@@ -57,7 +54,7 @@ class Call(Generic[Result]):
             self.is_abandoned = True  # Ctrl-C may have ended the wait.
 
 
-def map_ahead(
+def map_ahead[Item, Result](
     work: Callable[[Item], Result],
     items: Iterable[Item],
     size_of: Callable[[Item], int] = lambda item: 0,

@@ -1,14 +1,14 @@
 """Finds the archived topics of all clusters in a store. Everything here raises StoreError."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from functools import partial
+from functools import cached_property, partial
 from itertools import compress
 from operator import attrgetter
 
 from kstore.client.stores.archive_files import ArchiveFiles
-from kstore.client.stores.background import Call, Result, map_ahead
+from kstore.client.stores.background import Call, map_ahead
 from kstore.client.stores.initializing import is_initialized
 from kstore.client.stores.manifest_cache import ManifestCache, StoredManifest
 from kstore.client.stores.mark_files import read_marks
@@ -33,16 +33,6 @@ SHOWN_NAMES = 20
 NO_MANIFEST = "the partition has no files; they were lost, or its leader has not reached the store yet"
 
 
-def _remembered(find: "Callable[[ArchivedTopic], Result]") -> "Callable[[ArchivedTopic], Result]":
-    """In Python 3.11, `cached_property` would hold one lock for the requests of all topics."""
-
-    def get(topic: "ArchivedTopic") -> Result:
-        known: dict[str, Result] = vars(topic)
-        return known[find.__name__] if find.__name__ in known else known.setdefault(find.__name__, find(topic))
-
-    return get
-
-
 @dataclass(frozen=True)
 class ArchivedTopic:
     store: ObjectStore
@@ -64,8 +54,7 @@ class ArchivedTopic:
     def files(self, partition: int) -> ArchiveFiles:
         return ArchiveFiles(self.store, self.cluster_id, TopicPartition(self.name, partition), self.id, self.manifests)
 
-    @property
-    @_remembered
+    @cached_property
     def stored_partitions(self) -> list[int]:
         return sorted(each for each in map(parse_partition, self.store.list_folders(self.folder)) if each is not None)
 
@@ -76,19 +65,16 @@ class ArchivedTopic:
                 if (stored := self.files(partition).read_manifest()) is not None:
                     yield stored.manifest
 
-    @property
-    @_remembered
+    @cached_property
     def stated_partition_count(self) -> int | None:
         """None if no manifest can be read."""
         return next((each.partition_count for each in self.readable_manifests()), None)
 
-    @property
-    @_remembered
+    @cached_property
     def partition_count(self) -> int:
         return max(self.stated_partition_count or 1, max(self.stored_partitions, default=0) + 1)
 
-    @property
-    @_remembered
+    @cached_property
     def has_files(self) -> bool:
         """With versioning, some stores still list the folder of a removed topic."""
         return next(self.store.list_files(self.folder), None) is not None
@@ -108,8 +94,7 @@ class ArchivedTopic:
             return StoredManifest(Manifest(self.name), "")
         raise DamagedArchiveError(f"{files.address_of(MANIFEST)}: the manifest is missing, but there are objects")
 
-    @property
-    @_remembered
+    @cached_property
     def restore_note(self) -> RestoreNote | None:
         stored = self.store.read(f"{self.folder}/{RESTORE_NOTE}", MAX_NOTE_BYTES)
         return None if stored is None else decode_note(stored.content)

@@ -113,7 +113,7 @@ class DirectoryStore(ObjectStore):
         with self._errors("list", folder):
             return [entry.name for entry in self._entries(folder) if entry.is_dir()]
 
-    def _entries(self, folder: str) -> "list[os.DirEntry[str]]":
+    def _entries(self, folder: str) -> list[os.DirEntry[str]]:
         with self._errors("list", folder):
             os.stat(self._root)
             with suppress(FileNotFoundError), os.scandir(self._path(folder)) as entries:

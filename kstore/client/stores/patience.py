@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable
 from time import monotonic, sleep
 
-from kstore.client.stores.background import Call, Result, is_abandoned
+from kstore.client.stores.background import Call, is_abandoned
 from kstore.client.stores.store import NoResponseError, StoreBusyError
 from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import ClosedError
@@ -26,7 +26,7 @@ class Patience:
         self._has_responded = self._is_stopped = False
         self._rarely = RateLimitedLogger(logging.getLogger(__name__))
 
-    def run(self, request: Callable[[], Result]) -> Result:
+    def run[Result](self, request: Callable[[], Result]) -> Result:
         deadline_s, pause_s = math.inf, FIRST_PAUSE_S
         # Python handles no signal while its main thread is in the S3 client.
         is_main = threading.current_thread() is threading.main_thread()

@@ -7,7 +7,6 @@ The functions raise StoreError.
 from collections.abc import Callable
 from hashlib import shake_128
 
-from kstore.client.stores.background import Result
 from kstore.client.stores.initializing import require_initialized
 from kstore.client.stores.store import ObjectStore, StoreFullError
 from kstore.remote.names import reserve_key
@@ -22,7 +21,7 @@ def ensure_reserve(store: ObjectStore, cluster_id: str, manifest_bytes: int) -> 
         store.write(key, shake_128().digest(size))  # A store that compresses would keep no space for zeros.
 
 
-def write_with_reserve(store: ObjectStore, cluster_id: str, write: Callable[[], Result]) -> Result:
+def write_with_reserve[Result](store: ObjectStore, cluster_id: str, write: Callable[[], Result]) -> Result:
     try:
         return write()
     except StoreFullError:

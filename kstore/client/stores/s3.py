@@ -9,13 +9,12 @@ from contextlib import contextmanager, suppress
 from datetime import timedelta
 from enum import Enum, auto
 from functools import partial
-from itertools import accumulate, pairwise
+from itertools import accumulate, batched, pairwise
 from typing import TYPE_CHECKING
 
 from obstore import exceptions
 from obstore.store import S3Store as Client
 
-from kstore.client.stores.background import Result
 from kstore.client.stores.patience import Patience
 from kstore.client.stores.s3_errors import SECRETS, explain, kind_of, status_of
 from kstore.client.stores.s3_profile import profile_provider
@@ -57,7 +56,7 @@ class Form(Enum):
     SINGLE_DELETIONS = auto()
 
 
-_SETTINGS: "dict[Form, S3Config]" = {
+_SETTINGS: dict[Form, S3Config] = {
     Form.SIGNED: {},
     Form.WITH_CRC: {"checksum_algorithm": "CRC64NVME", "unsigned_payload": True},
     Form.WITH_SHA: {"checksum_algorithm": "SHA256"},
@@ -124,7 +123,7 @@ class S3Store(ObjectStore):
             kind, reason = kind_of(str(error)), explain(str(error), action)
             raise kind(f"cannot {action} {self.address}/{key}{self._at_endpoint}: {reason}") from None
 
-    def _request(self, action: str, key: str, send: Callable[[], Result]) -> Result:
+    def _request[Result](self, action: str, key: str, send: Callable[[], Result]) -> Result:
         def attempt() -> Result:
             with self._errors(action, key):
                 return send()
@@ -171,7 +170,7 @@ class S3Store(ObjectStore):
         pages: Iterator[Sequence[ObjectMeta]] | None = None
         last_key = None
 
-        def next_page() -> "Sequence[ObjectMeta]":
+        def next_page() -> Sequence[ObjectMeta]:
             """A listing cannot continue after an error, so a retry begins a new one."""
             nonlocal pages
             current, pages = (
@@ -231,7 +230,7 @@ class S3Store(ObjectStore):
             return self._client.head(key)["e_tag"]
         return None
 
-    def _put(self, key: str, content: bytes, mode: "PutMode") -> str:
+    def _put(self, key: str, content: bytes, mode: PutMode) -> str:
         timeout = REQUEST_TIMEOUT if len(content) < LARGE_WRITE_BYTES else UPLOAD_TIMEOUT
         form = self._write_forms[timeout]
         while True:
@@ -265,11 +264,11 @@ class S3Store(ObjectStore):
             has_word = any(word in key for key in (self._prefix, *some) for word in _ERROR_WORDS)
             self._connect(Form.SINGLE_DELETIONS if has_word else Form.SIGNED, REQUEST_TIMEOUT).delete(some)
 
-        for first in range(0, len(keys), KEYS_PER_REQUEST):
-            self._request("delete", keys[first], partial(send, list(keys[first : first + KEYS_PER_REQUEST])))
+        for portion in batched(keys, KEYS_PER_REQUEST):
+            self._request("delete", portion[0], partial(send, list(portion)))
 
 
-def _config_of(endpoint: str | None, region: str | None) -> "S3Config":
+def _config_of(endpoint: str | None, region: str | None) -> S3Config:
     """Includes the keys, because a program may change its environment before all clients are created."""
     config: S3Config = {}
     if endpoint:

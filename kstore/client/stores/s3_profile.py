@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 LIFETIME = timedelta(minutes=10)
 
 
-def profile_provider() -> "Boto3CredentialProvider | None":
+def profile_provider() -> Boto3CredentialProvider | None:
     """None if the credentials come from the environment, or from the machine's role. Raises StoreError."""
     profile = os.environ.get("AWS_PROFILE")
     if not profile or os.environ.get("AWS_ACCESS_KEY_ID"):

@@ -17,7 +17,7 @@ DECORATION = re.compile(r"[\[\]]|%.*|\b0+(?=\w)")
 
 
 @lru_cache(maxsize=4096)
-def network_of(text: str) -> "IPv4Network | IPv6Network | None":
+def network_of(text: str) -> IPv4Network | IPv6Network | None:
     """None if the text is no range. The bits of the address after the prefix are ignored."""
     from ipaddress import ip_network
 

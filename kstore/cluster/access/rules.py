@@ -21,7 +21,7 @@ MAX_CACHED_DECISIONS = 20_000
 MAX_CACHED_NAME_LENGTH = 255
 
 # (principal, host, resource name). The name None stands for "some resource".
-Question = tuple[str, str, str | None]
+type Question = tuple[str, str, str | None]
 
 
 class AccessRules:

@@ -12,7 +12,7 @@ MECHANISM_IDS = {name: number for number, name in MECHANISMS.items()}
 # Mechanism -> credential.
 Credentials = Mapping[str, ScramCredential]
 # Mechanism -> the new credential, or None to delete it.
-CredentialChanges = Mapping[str, ScramCredential | None]
+type CredentialChanges = Mapping[str, ScramCredential | None]
 
 
 def check_changes(user: str, changes: CredentialChanges, stored_mechanisms: Collection[str]) -> None:

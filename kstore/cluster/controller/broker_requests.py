@@ -22,7 +22,7 @@ STOP_REPLICA_VERSION = 4
 # Leader and leader epoch of a topic that is being deleted (LeaderAndIsr.LeaderDuringDelete, EpochDuringDelete).
 DELETED = -2
 
-ControllerResponse = LeaderAndIsrResponse | StopReplicaResponse | UpdateMetadataResponse
+type ControllerResponse = LeaderAndIsrResponse | StopReplicaResponse | UpdateMetadataResponse
 
 
 class BrokerRequest(NamedTuple):

@@ -66,7 +66,7 @@ log = logging.getLogger(__name__)
 # ElectLeadersRequest.ElectionType
 PREFERRED, UNCLEAN = 0, 1
 
-Refusals = dict[TopicPartition, KafkaError]
+type Refusals = dict[TopicPartition, KafkaError]
 
 
 class LiveReplicas(NamedTuple):

@@ -35,7 +35,7 @@ class LogEnd(NamedTuple):
     earlier_ends: Mapping[int, int] = {}
     start_offset: int = 0
 
-    def extends(self, other: "LogEnd") -> bool:
+    def extends(self, other: LogEnd) -> bool:
         """True if this log has all records of the other one that are not deleted, and more (KIP-101)."""
         if self.epoch < 0 or other.epoch == NO_EPOCHS:
             return False

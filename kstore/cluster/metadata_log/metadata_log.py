@@ -181,7 +181,7 @@ class MetadataLog:
         segment_bytes: int = SEGMENT_BYTES,
         snapshot_bytes: int = SNAPSHOT_BYTES,
         first_features: Mapping[str, int] = {},
-    ) -> "MetadataLog":
+    ) -> MetadataLog:
         """Opens the metadata log in the log directory `root`, or creates it. `lock` belongs to a directory that has no
         other log. `close` releases it. A new log begins with the levels in `first_features`.
 

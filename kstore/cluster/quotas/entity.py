@@ -17,7 +17,7 @@ ABSENT: Final = ""
 MATCH_NAME, MATCH_DEFAULT, MATCH_ANY = 0, 1, 2
 
 # Entity type -> name, or DEFAULT.
-Parts = Mapping[str, str | None]
+type Parts = Mapping[str, str | None]
 
 
 class EntityPart(Protocol):
@@ -35,7 +35,7 @@ class Entity(NamedTuple):
     ip: str | None = ABSENT
 
     @classmethod
-    def of(cls, parts: Parts) -> "Entity":
+    def of(cls, parts: Parts) -> Entity:
         """The entity with these parts. Raises InvalidRequestError."""
         if not parts:
             raise InvalidRequestError(f"the entity is empty: it needs a {USER}, a {CLIENT_ID} or an {IP}")

@@ -21,7 +21,7 @@ EPSILON = 1e-6
 # Key -> value.
 QuotaValues = Mapping[str, float]
 # Key -> new value, or None to remove the key.
-QuotaChanges = Mapping[str, float | None]
+type QuotaChanges = Mapping[str, float | None]
 
 
 def keys_of(entity: Entity) -> tuple[str, ...]:

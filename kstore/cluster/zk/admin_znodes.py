@@ -7,7 +7,6 @@ reads all metadata anyway.
 
 import logging
 from collections.abc import Callable, Iterable, Mapping
-from typing import TypeVar
 
 from kstore.cluster.zk import znodes
 from kstore.cluster.zk.fencing import fenced_multi
@@ -18,8 +17,7 @@ from kstore.model import TopicPartition
 
 log = logging.getLogger(__name__)
 
-Watcher = Callable[[], None]
-Found = TypeVar("Found")
+type Watcher = Callable[[], None]
 
 
 class AdminZnodes:
@@ -96,7 +94,7 @@ class AdminZnodes:
         znode = await self._session.get(path)
         return None if znode is None else znode.data
 
-    async def _notifications(
+    async def _notifications[Found](
         self, parent: str, parse: Callable[[str, bytes], Found], watcher: Watcher | None
     ) -> dict[str, Found | None]:
         found: dict[str, Found | None] = {}

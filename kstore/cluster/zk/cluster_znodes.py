@@ -8,13 +8,13 @@ still has the version that was read (rule compare-and-set).
 import asyncio
 import logging
 from collections.abc import Callable, Mapping, Sequence
-from itertools import compress
+from itertools import batched, compress
 
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, PartitionImage, TopicImage
 from kstore.cluster.producer_id_blocks import BLOCK_SIZE, next_block_start
 from kstore.cluster.zk import znodes
 from kstore.cluster.zk.fencing import fenced_multi
-from kstore.cluster.zk.pipeline import CALLS_AT_ONCE, chunks_of, pipelined
+from kstore.cluster.zk.pipeline import CALLS_AT_ONCE, pipelined
 from kstore.cluster.zk.session import Check, Create, Delete, Operation, OperationFailed, SetData, ZkSession, Znode
 from kstore.cluster.zk.znodes import ControllerEpoch, TopicAssignment
 from kstore.errors import ConfigError, CorruptMetadataError, SessionLostError, UnknownTopicOrPartitionError
@@ -210,7 +210,7 @@ class ClusterZnodes:
         keys = [TopicPartition(name, index) for name, found in assignments.items() for index in found.partitions]
         partitions: dict[str, dict[int, PartitionImage]] = {name: {} for name in assignments}
         # States are parsed as they arrive, so that the event loop runs in between.
-        for chunk in chunks_of(keys, CALLS_AT_ONCE):
+        for chunk in batched(keys, CALLS_AT_ONCE):
             states = await self.session.get_all([znodes.state(*key) for key in chunk])
             for (name, index), state in zip(chunk, states, strict=True):
                 try:
@@ -298,7 +298,7 @@ class ClusterZnodes:
         last = [path(name) for name in names for path in (znodes.topic, znodes.topic_config, znodes.deletion)]
         while True:
             below = await self._descendants([znodes.topic(name) for name in names])
-            for paths in chunks_of(below, DELETED_AT_ONCE):
+            for paths in batched(below, DELETED_AT_ONCE):
                 await fenced_multi(self.session, controller_epoch, [Delete(path) for path in paths])
             there = [Delete(path) for path in compress(last, await pipelined(self.session.exists, last))]
             if not there or not isinstance(await fenced_multi(self.session, controller_epoch, there), OperationFailed):
@@ -334,7 +334,7 @@ class ClusterZnodes:
         )
         written = await pipelined(
             lambda chunk: self._write_chunk({key: states[key] for key in chunk}, controller_epoch),
-            chunks_of(states, STATES_AT_ONCE),
+            batched(states, STATES_AT_ONCE),
             at_once=TRANSACTIONS_AT_ONCE,
         )
         return {key: version for found in written for key, version in found.items()}

@@ -17,7 +17,7 @@ from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple
 
 from kazoo import exceptions
 from kazoo.client import KazooClient
@@ -40,8 +40,7 @@ log = logging.getLogger(__name__)
 rarely = RateLimitedLogger(log)
 
 # The result of a call, as kazoo returns it. Its type depends on the call: a ZnodeStat, a path, data, or a list.
-Result: TypeAlias = Any
-Value = TypeVar("Value")
+type Result = Any
 
 RETRY_S = 0.2
 # The pause before a session with the wrong ZooKeeper is replaced.
@@ -110,7 +109,7 @@ class Check(NamedTuple):
     version: int
 
 
-Operation = Create | SetData | Delete | Check
+type Operation = Create | SetData | Delete | Check
 
 
 class OperationFailed(NamedTuple):
@@ -205,7 +204,7 @@ class ZkSession:
         except ACCESS_ERRORS as error:
             raise ConfigError(_describe_refusal(error, self._chroot, "created")) from None
 
-    async def with_retries(self, step: Callable[[], Awaitable[Value]]) -> Value:
+    async def with_retries[Value](self, step: Callable[[], Awaitable[Value]]) -> Value:
         """Runs a step of the start again after a lost connection. The step must be safe to repeat.
 
         Raises SessionLostError if it still fails zookeeper.connection.timeout.ms after its first failure.
@@ -222,7 +221,7 @@ class ZkSession:
                 if self._loop.time() >= deadline:
                     raise
 
-    def for_loop(self, loop: asyncio.AbstractEventLoop) -> "ZkSession":
+    def for_loop(self, loop: asyncio.AbstractEventLoop) -> ZkSession:
         """The same session for calls from the event loop of another thread. Its `state` is not kept up to date."""
         if loop is self._loop:
             return self
@@ -480,7 +479,7 @@ class ZkSession:
         """Writes a znode. Returns the new version, or None if the znode has another version or does not exist."""
         try:
             stat = await self._result(self._client.set_async, path, data, version)
-        except (exceptions.BadVersionError, exceptions.NoNodeError):
+        except exceptions.BadVersionError, exceptions.NoNodeError:
             return None
         except ACCESS_ERRORS as error:
             raise CorruptMetadataError(_describe_refusal(error, path, "changed")) from None

@@ -270,7 +270,7 @@ def producer_ids_json(broker_id: int, start: int, end: int) -> bytes:
 def parse_producer_ids_end(data: bytes) -> int:
     try:
         return _number(int(parse(PRODUCER_IDS, data)["block_end"]), high=LONG_MAX - MAX_PRODUCER_ID_BLOCK)
-    except (KeyError, TypeError, ValueError, OverflowError):
+    except KeyError, TypeError, ValueError, OverflowError:
         raise CorruptMetadataError(f"znode {PRODUCER_IDS} holds no block: {data[:64]!r}") from None
 
 

@@ -5,7 +5,6 @@ the function that creates it. Its methods define the effects of a successful or 
 """
 
 from collections.abc import Iterator, Sequence
-from typing import Generic, TypeVar
 
 from kstore.coordinator.group.config import GroupConfig, Timing
 from kstore.coordinator.group.group import Group
@@ -30,8 +29,6 @@ SYNC = "sync"  # (SYNC, group_id): the wait for SyncGroup requests ends
 REBALANCE = "rebalance"  # (REBALANCE, group_id, member_id): the wait for one member of a consumer group ends
 STREAMS_SESSIONS = "streams"  # (STREAMS_SESSIONS, group_id): the sessions of all members of a streams group end
 EXPIRY = "expiry"  # (EXPIRY,): the next check for expired offsets is due
-
-GroupType = TypeVar("GroupType", bound=Group)
 
 
 class Metadata:
@@ -111,7 +108,7 @@ class DecisionContext:
         if ticket is not None:
             self.responses.append((ticket, result))
 
-    def write(self, write: "ShardWrite") -> None:
+    def write(self, write: ShardWrite) -> None:
         if isinstance(write, GroupWrite):
             write.follows = self.state.last_changes.get(write.group.group_id)
             if self.state.newer_groups and write.records:
@@ -119,7 +116,7 @@ class DecisionContext:
         self.state.in_flight[write] = None
         self.writes.append(write)
 
-    def _end_newer_group(self, write: "GroupWrite[Group]") -> None:
+    def _end_newer_group(self, write: GroupWrite[Group]) -> None:
         """Puts the tombstones of a newer group before the classic record, or tombstone, that replaces it."""
         newer = self.state.newer_groups.get(write.group.group_id)
         *others, last = write.records
@@ -167,7 +164,7 @@ class ShardWrite(Write):
         return iter(())
 
 
-class GroupWrite(ShardWrite, Generic[GroupType]):
+class GroupWrite[GroupType: Group](ShardWrite):
     """A write of one group."""
 
     __slots__ = ("ends_newer_group", "group")

@@ -25,7 +25,7 @@ from kstore.coordinator.group.streams_members import on_loaded
 from kstore.errors import CorruptRecordError
 
 # Consumer groups and share groups during a replay. They enter the shard at its end, if their ids are free.
-ConsumerGroups = dict[str, ConsumerGroup]
+type ConsumerGroups = dict[str, ConsumerGroup]
 # Record type -> the class of its group.
 GROUP_KINDS = dict.fromkeys(CONSUMER.tombstone_order, ConsumerGroup) | dict.fromkeys(SHARE_TYPES, ShareGroup)
 

@@ -16,7 +16,7 @@ from kstore.coordinator.group.records import NO_EXPIRY
 from kstore.coordinator.group.topics import DeletedTopics, Topics
 from kstore.model import ZERO_UUID
 
-PartitionKey = tuple[str, int]  # topic and partition
+type PartitionKey = tuple[str, int]  # topic and partition
 
 
 def commit_timestamp_ms(offset: OffsetAndMetadata) -> int:
@@ -50,7 +50,7 @@ class GroupOffsets(GroupOffsetsCore):
         """The partitions with an uncommitted offset (KIP-447)."""
         return {(topic, partition) for topic, partition, _ in self.uncommitted()}
 
-    def without(self, deleted: DeletedTopics) -> "GroupOffsets":
+    def without(self, deleted: DeletedTopics) -> GroupOffsets:
         """The offsets for OffsetFetch during a deletion. Those without a topic id are left out if they are older."""
         if self.committed.keys().isdisjoint(deleted.names):
             return self

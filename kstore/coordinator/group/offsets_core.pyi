@@ -1,11 +1,11 @@
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from kstore.coordinator.group.rows import CommitResult, FetchedTopic, FetchedTopicById
 from kstore.coordinator.group.topics import Topic, Topics
 from kstore.coordinator.writes import Write
 
-Entry: TypeAlias = tuple[str, int, OffsetAndMetadata]
+type Entry = tuple[str, int, OffsetAndMetadata]
 
 class AskedPartition(Protocol):
     partition_index: int

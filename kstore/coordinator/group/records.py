@@ -20,7 +20,7 @@ from kstore.protocol.messages.group_records import (
     OffsetCommitKey,
     OffsetCommitValue,
 )
-from kstore.protocol.schema import Message, MessageKind
+from kstore.protocol.schema import Message
 
 OFFSET_KEY_VERSION = OffsetCommitKey.max_version
 GROUP_KEY_VERSION = GroupMetadataKey.max_version
@@ -91,7 +91,7 @@ def version_of(data: bytes, what: str) -> int:
     return int(_VERSION.unpack_from(data)[0])
 
 
-def decode_part(kind: type[MessageKind], data: bytes, version: int) -> MessageKind:
+def decode_part[MessageKind: Message](kind: type[MessageKind], data: bytes, version: int) -> MessageKind:
     try:
         return kind.decode(data, _VERSION.size, len(data), version)
     except (InvalidRequestError, UnsupportedVersionError) as error:

@@ -15,7 +15,7 @@ SHARE = "share"
 
 
 class Decision(NamedTuple):
-    responses: "Sequence[Response]"
+    responses: Sequence[Response]
     writes: Sequence[Write]
 
 
@@ -62,11 +62,11 @@ class HeartbeatResult(NamedTuple):
 
 
 # Error codes in the order of the request: for offsets to commit or delete, or groups to delete.
-ErrorCodes = list[int]
+type ErrorCodes = list[int]
 
-Result = JoinResult | SyncResult | LeaveResult | HeartbeatResult | ErrorCodes
+type Result = JoinResult | SyncResult | LeaveResult | HeartbeatResult | ErrorCodes
 
-Response = tuple[Ticket, Result | KafkaError]
+type Response = tuple[Ticket, Result | KafkaError]
 
 
 class GroupDescription(NamedTuple):

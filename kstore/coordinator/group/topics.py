@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from kstore.model import ZERO_UUID
 
-PartitionId = tuple[bytes, int]  # topic id and partition
+type PartitionId = tuple[bytes, int]  # topic id and partition
 
 
 class Topic(NamedTuple):

@@ -74,8 +74,8 @@ class StateWrite(Write):
 
 
 # One of the five requests. It returns the result and its updates, or raises KafkaError.
-Outcome = tuple[ShareState, Sequence[Record]]
-Operation = Callable[["StateShard", ShareKey, ShareState], Outcome]
+type Outcome = tuple[ShareState, Sequence[Record]]
+type Operation = Callable[[StateShard, ShareKey, ShareState], Outcome]
 
 
 class StateShard:

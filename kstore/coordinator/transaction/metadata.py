@@ -85,7 +85,7 @@ class TransactionMetadata(NamedTuple):
         # A producer with the previous epoch needs a new id only if the abort that fenced it has used the last epoch.
         return self.producer_epoch > LAST_EPOCH_OF_PRODUCERS and expected.epoch == self.previous_producer_epoch
 
-    def with_next_epoch(self, expected: ProducerEpoch | None, timeout_ms: int, now_ms: int) -> "TransactionMetadata":
+    def with_next_epoch(self, expected: ProducerEpoch | None, timeout_ms: int, now_ms: int) -> TransactionMetadata:
         """The state after InitProducerId, with the next producer epoch.
 
         Raises ProducerFencedError if `expected` is older than the last two epochs.
@@ -104,13 +104,13 @@ class TransactionMetadata(NamedTuple):
 
     def with_new_producer_id(
         self, producer_id: int, expected: ProducerEpoch | None, timeout_ms: int, now_ms: int
-    ) -> "TransactionMetadata":
+    ) -> TransactionMetadata:
         previous_epoch = NO_PRODUCER_EPOCH if expected is None else expected.epoch
         return self._initialized(producer_id, 0, previous_epoch, timeout_ms, now_ms)
 
     def _initialized(
         self, producer_id: int, epoch: int, previous_epoch: int, timeout_ms: int, now_ms: int
-    ) -> "TransactionMetadata":
+    ) -> TransactionMetadata:
         return TransactionMetadata(
             producer_id=producer_id,
             producer_epoch=epoch,
@@ -124,7 +124,7 @@ class TransactionMetadata(NamedTuple):
             version=self.version,
         )
 
-    def with_partitions(self, partitions: PartitionSet, now_ms: int) -> "TransactionMetadata":
+    def with_partitions(self, partitions: PartitionSet, now_ms: int) -> TransactionMetadata:
         # `_replace` would take twice as long, and a transaction may have hundreds of additions.
         return TransactionMetadata(
             self.producer_id,
@@ -140,10 +140,10 @@ class TransactionMetadata(NamedTuple):
             self.next_producer_id,
         )
 
-    def ended(self, *, commit: bool, now_ms: int) -> "TransactionMetadata":
+    def ended(self, *, commit: bool, now_ms: int) -> TransactionMetadata:
         return self._replace(state=PREPARE_COMMIT if commit else PREPARE_ABORT, update_ms=now_ms, version=0)
 
-    def ended_with_next_epoch(self, *, commit: bool, next_producer_id: int, now_ms: int) -> "TransactionMetadata":
+    def ended_with_next_epoch(self, *, commit: bool, next_producer_id: int, now_ms: int) -> TransactionMetadata:
         """The state after EndTxn in transaction version 2.
 
         The markers have the next epoch, which fences late batches of this transaction.
@@ -171,19 +171,19 @@ class TransactionMetadata(NamedTuple):
             return producer.epoch + 1 == self.producer_epoch
         return producer == (self.previous_producer_id, LAST_EPOCH_OF_PRODUCERS) and self.producer_epoch == 0
 
-    def with_fenced_producer(self) -> "TransactionMetadata":
+    def with_fenced_producer(self) -> TransactionMetadata:
         # An earlier version may have stored an open transaction with the reserved epoch, which cannot be raised.
         epoch = min(self.producer_epoch, LAST_EPOCH_OF_PRODUCERS) + 1
         return self._replace(producer_epoch=epoch, previous_producer_epoch=NO_PRODUCER_EPOCH)
 
-    def with_continuing_producer(self) -> "TransactionMetadata":
+    def with_continuing_producer(self) -> TransactionMetadata:
         """The state after an abort by the coordinator in transaction version 2.
 
         The producer may continue with the new epoch.
         """
         return self._replace(previous_producer_epoch=self.producer_epoch - 1, version=EPOCH_PER_TRANSACTION)
 
-    def completed(self, now_ms: int) -> "TransactionMetadata":
+    def completed(self, now_ms: int) -> TransactionMetadata:
         state = COMPLETE_COMMIT if self.state is PREPARE_COMMIT else COMPLETE_ABORT
         following = self._replace(state=state, partitions=NO_PARTITIONS, update_ms=now_ms)
         if self.next_producer_id == NO_PRODUCER_ID:

@@ -1,10 +1,8 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from kstore._native.codec.wire import EncodedArray, Program
 from kstore.model import TopicPartition
-
-_Row = TypeVar("_Row", bound=tuple[object, ...])
 
 class _PartitionImage(Protocol):
     @property
@@ -32,11 +30,11 @@ class PartitionSet:
     def split(self, size: int) -> list[PartitionSet]: ...
     def missing_in(self, images: Mapping[str, _TopicImage]) -> PartitionSet: ...
     def by_leader(self, images: Mapping[str, _TopicImage]) -> dict[int, PartitionSet]: ...
-    def results(
+    def results[Row: tuple[object, ...]](
         self,
-        topic_row: type[_Row],
+        topic_row: type[Row],
         partition_row: type[tuple[int, int]],
         code: int,
         other_codes: dict[TopicPartition, int] | None = None,
-    ) -> list[_Row]: ...
+    ) -> list[Row]: ...
     def encoded(self, program: Program) -> EncodedArray: ...

@@ -209,7 +209,7 @@ class TransactionShard:
         transaction: Transaction,
         request: InitRequest,
         new_producer_id: Callable[[], int],
-        call: "Call",
+        call: Call,
         ticket: Ticket,
     ) -> None:
         _check_not_busy(transaction)
@@ -235,7 +235,7 @@ class TransactionShard:
                 *following.producer,
             )
 
-    def _catch_up_with_partitions(self, transaction: Transaction, call: "Call") -> None:
+    def _catch_up_with_partitions(self, transaction: Transaction, call: Call) -> None:
         """Takes over an epoch and an open transaction that only the partitions have, after a power cut or a restore.
 
         Otherwise the next producer would get an epoch again, and its first batches would count as duplicates.
@@ -282,7 +282,7 @@ class TransactionShard:
         return call
 
     def _add_partitions(
-        self, transactional_id: str, ticket: Ticket, producer: ProducerEpoch, partitions: PartitionSet, call: "Call"
+        self, transactional_id: str, ticket: Ticket, producer: ProducerEpoch, partitions: PartitionSet, call: Call
     ) -> None:
         try:
             _check_not_busy(self._transactions.get(transactional_id) if self.is_loaded else None)
@@ -295,7 +295,7 @@ class TransactionShard:
         except KafkaError as error:
             call.respond(ticket, error)
 
-    def _end_wait(self, transactional_id: str, call: "Call") -> None:
+    def _end_wait(self, transactional_id: str, call: Call) -> None:
         request = self._waiting.pop(transactional_id, None)
         if request is not None:
             self._timers.cancel((WAIT, transactional_id))
@@ -427,7 +427,7 @@ class TransactionShard:
             self._follow_up(transaction, call)
         return call
 
-    def _follow_up(self, transaction: Transaction, call: "Call") -> None:
+    def _follow_up(self, transaction: Transaction, call: Call) -> None:
         state = transaction.metadata.state
         if state is not ONGOING:
             self._ongoing.pop(transaction.transactional_id, None)
@@ -477,7 +477,7 @@ class TransactionShard:
         self._schedule_checks(monotonic_ms)
         return call
 
-    def _on_deadline(self, key: Key, call: "Call") -> None:
+    def _on_deadline(self, key: Key, call: Call) -> None:
         if key == TIMEOUTS:
             self._abort_timed_out(call)
         elif key == EXPIRY:
@@ -498,7 +498,7 @@ class TransactionShard:
         self._abort_timed_out(call)
         return call
 
-    def _start_timeout(self, transaction: Transaction, call: "Call") -> None:
+    def _start_timeout(self, transaction: Transaction, call: Call) -> None:
         """Sets the deadline of an open transaction.
 
         The deadline uses the monotonic clock, because a wall clock that is set back would delay the abort. Wall time is
@@ -509,7 +509,7 @@ class TransactionShard:
         self._ongoing[transaction.transactional_id] = transaction
         self._schedule_checks(call.monotonic_ms)
 
-    def _abort_timed_out(self, call: "Call") -> None:
+    def _abort_timed_out(self, call: Call) -> None:
         """Aborts open transactions that are past their deadline (rule transaction-timeout)."""
         timed_out = [
             transaction
@@ -531,7 +531,7 @@ class TransactionShard:
             delay_ms = min(max(due_ms - call.monotonic_ms, MIN_TIMEOUT_CHECK_MS), self.config.timeout_check_interval_ms)
             self._timers.set(TIMEOUTS, call.monotonic_ms + delay_ms)
 
-    def _run_expiry_step(self, call: "Call") -> None:
+    def _run_expiry_step(self, call: Call) -> None:
         """Deletes ids that had no transaction for `transactional.id.expiration.ms`."""
         if not self._expiry_queue:
             self._expiry_queue = list(self._transactions)

@@ -34,7 +34,7 @@ class ProducerInPartitions(NamedTuple):
 
 
 # The result of a successful request: the producer id and epoch, or None.
-Result = ProducerEpoch | None
+type Result = ProducerEpoch | None
 
 
 class Transition(Write):

@@ -77,7 +77,7 @@ class AsyncCursor:
     async def _write(self, write: Callable[[], None]) -> None:
         """Writes the file in the order of the calls, even if a caller is cancelled."""
 
-        async def after(previous: "asyncio.Future[None] | None") -> None:
+        async def after(previous: asyncio.Future[None] | None) -> None:
             if previous is not None and not previous.done():
                 await asyncio.wait([previous])
             await writers.run(write)

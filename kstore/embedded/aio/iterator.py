@@ -8,7 +8,6 @@ import asyncio
 from asyncio.tasks import sleep
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
-from typing import TypeVar
 
 from kstore.embedded.aio.threads import readers
 from kstore.embedded.aio.waiting import wait_in_files, wait_in_log
@@ -18,10 +17,8 @@ from kstore.embedded.reading.progress import Progress
 from kstore.embedded.readonly.log import LogInFiles
 from kstore.errors import NotCachedError
 
-Item = TypeVar("Item")
 
-
-class LogIterator(AsyncIterator[Item]):
+class LogIterator[Item](AsyncIterator[Item]):
     """Returns the items that `items_of` makes of each piece. If it `follows`, it waits `timeout_s` for new ones."""
 
     def __init__(
@@ -110,7 +107,7 @@ class LogIterator(AsyncIterator[Item]):
         return loading.result()
 
 
-def _mark_as_retrieved(loading: "asyncio.Future[Piece | None]") -> None:
+def _mark_as_retrieved(loading: asyncio.Future[Piece | None]) -> None:
     """Keeps asyncio from logging the error of an iterator that was abandoned."""
     if not loading.cancelled():
         loading.exception()

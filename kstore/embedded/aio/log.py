@@ -9,7 +9,7 @@ from datetime import timedelta
 from functools import partial
 from time import perf_counter
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import Record
@@ -45,13 +45,11 @@ if TYPE_CHECKING:
     from kstore.embedded.options import LogOptions
     from kstore.embedded.queues.settings import QueueOptions
 
-Result = TypeVar("Result")
-
 
 class AsyncReadonlyLog:
     """Reads a log from asyncio. `AsyncReadonlyLog(log)` wraps an open log of any kind."""
 
-    def __init__(self, log: "Log | SharedLog | ReadonlyLog") -> None:
+    def __init__(self, log: Log | SharedLog | ReadonlyLog) -> None:
         self._readable = log
         self._writers = Threads(writers.pool)
 
@@ -124,7 +122,7 @@ class AsyncReadonlyLog:
         return AsyncCursor(self._readable.cursor(name, path=path))
 
     def queue(
-        self, name: str | None = None, *, path: str | os.PathLike[str] | None = None, **options: "Unpack[QueueOptions]"
+        self, name: str | None = None, *, path: str | os.PathLike[str] | None = None, **options: Unpack[QueueOptions]
     ) -> AsyncQueue:
         """Returns a queue that hands out the records as jobs, like `Log.queue`. The queue creates its file when you
         enter `async with`, or at its first call.
@@ -161,7 +159,7 @@ class AsyncReadonlyLog:
         """Returns the offset of the first record with this timestamp or a later one, or None if there is none."""
         return await readers.run(self._readable.offset_for_timestamp, timestamp_ms)
 
-    async def send_slice(self, sock: "socket.socket", offset: int, max_bytes: int) -> Sent:
+    async def send_slice(self, sock: socket.socket, offset: int, max_bytes: int) -> Sent:
         """Sends batches to a non-blocking socket, like `Log.send_slice`.
 
         Raises ValueError if the socket is blocking or uses TLS.
@@ -227,7 +225,7 @@ class AsyncLog(AsyncReadonlyLog):
         background: bool = True,
         wait_s: Duration | None = 0,
         delete_finished: Reader | Iterable[Reader] | None = None,
-        **options: "Unpack[LogOptions]",
+        **options: Unpack[LogOptions],
     ) -> Opening[Self]:
         """Opens or creates a log, like `Log.open`. Use the result with `await` or `async with`."""
 
@@ -306,7 +304,9 @@ class AsyncLog(AsyncReadonlyLog):
             await self._flush_to(offsets.stop, writes.flush_to)
         return offsets
 
-    async def _write(self, write: Callable[[], Result], try_write: Callable[[], Result] | None = None) -> Result:
+    async def _write[Result](
+        self, write: Callable[[], Result], try_write: Callable[[], Result] | None = None
+    ) -> Result:
         """`try_write` raises DiskWaitError where `write` would wait for another process."""
         if self._log._may_wait:
             return await self._writers.run(write)
@@ -325,7 +325,9 @@ class AsyncLog(AsyncReadonlyLog):
     def _needs_flush(self) -> bool:
         return isinstance(self._log, Log) and self._log._has_too_many_rolled
 
-    async def _write_in_order(self, write: Callable[[], Result], try_write: Callable[[], Result] | None) -> Result:
+    async def _write_in_order[Result](
+        self, write: Callable[[], Result], try_write: Callable[[], Result] | None
+    ) -> Result:
         """Waits in a thread for the flush of sealed segments, or for another process."""
         if not self._held_up:
             self._in_order = asyncio.Lock()  # The last one may belong to another event loop.
@@ -342,7 +344,7 @@ class AsyncLog(AsyncReadonlyLog):
 
     def batch(
         self, *, linger_ms: Duration = 5, batch_bytes: int = BATCH_BYTES, buffer_bytes: int = BUFFER_BYTES
-    ) -> "AsyncBatch":
+    ) -> AsyncBatch:
         """Collects appends into batches, like `Log.batch`. Use it with `async with`.
 
         To get a record's offset, await the result of the batch's `append`.
@@ -370,7 +372,7 @@ class AsyncLog(AsyncReadonlyLog):
         await asyncio.shield(flush.task)
 
     async def _run_flush(
-        self, flush: "_Flush", earlier: "asyncio.Future[None] | None", flush_to: Callable[[int], None]
+        self, flush: _Flush, earlier: asyncio.Future[None] | None, flush_to: Callable[[int], None]
     ) -> None:
         """The appends that arrive during the earlier flush share this one."""
         if earlier is not None and not earlier.done():
@@ -402,7 +404,7 @@ class AsyncLog(AsyncReadonlyLog):
 class _Flush:
     """A flush that has not begun, so that more tasks can join it."""
 
-    task: "asyncio.Future[None]"
+    task: asyncio.Future[None]
 
     def __init__(self, end_offset: int) -> None:
         self.end_offset = end_offset
@@ -435,7 +437,7 @@ class AsyncBatch:
         await self.close()
 
 
-async def _writable(loop: asyncio.AbstractEventLoop, sock: "socket.socket") -> None:
+async def _writable(loop: asyncio.AbstractEventLoop, sock: socket.socket) -> None:
     ready = loop.create_future()
 
     def tell() -> None:

@@ -29,7 +29,7 @@ class AsyncJob(JobRecord):
 
     __slots__ = ("_job", "_queue", "_threads")
 
-    def __init__(self, job: Job, queue: "AsyncQueue") -> None:
+    def __init__(self, job: Job, queue: AsyncQueue) -> None:
         self._job, self._queue, self._threads = job, queue, queue._threads
         self.record, self.delivery_count = job.record, job.delivery_count
 

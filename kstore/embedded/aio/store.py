@@ -148,12 +148,12 @@ class AsyncLogStore(AsyncReadonlyStore):
         return Opening(openers.run_to_end(open_store, lambda store: store._readable.close()))
 
     async def create(
-        self, topic: str, *, partitions: int | None = None, exist_ok: bool = False, **options: "Unpack[LogOptions]"
+        self, topic: str, *, partitions: int | None = None, exist_ok: bool = False, **options: Unpack[LogOptions]
     ) -> None:
         """Creates a topic, like `LogStore.create`."""
         await self._writers.run(self._store.create, topic, partitions=partitions, exist_ok=exist_ok, **options)
 
-    async def configure(self, topic: str, **options: "Unpack[LogOptions]") -> None:
+    async def configure(self, topic: str, **options: Unpack[LogOptions]) -> None:
         """Changes options of a topic, like `LogStore.configure`."""
         await self._writers.run(self._store.configure, topic, **options)
 

@@ -12,12 +12,9 @@ from concurrent.futures import Future, wait
 from contextlib import suppress
 from functools import partial
 from types import TracebackType
-from typing import Any, ParamSpec, Protocol, Self, TypeVar
+from typing import Any, Protocol, Self
 
 from kstore.errors import KstoreError
-
-Result = TypeVar("Result")
-Arguments = ParamSpec("Arguments")
 
 # Appends and commits on the event loop let other tasks run if the last such pause was so long ago.
 LONGEST_TURN_S = 0.001
@@ -38,7 +35,7 @@ class Pool:
             return futures.ThreadPoolExecutor(self._count, self._name)
         return None
 
-    def submit(self, function: Callable[[], Result]) -> Future[Result]:
+    def submit[Result](self, function: Callable[[], Result]) -> Future[Result]:
         if self._pid != os.getpid():  # A forked child has none of the threads.
             self._pool, self._pid = self._new_pool(), os.getpid()
         try:
@@ -63,7 +60,7 @@ class Threads:
         # Each with the process that runs it.
         self._unfinished: dict[Future[Any], int] = {}
 
-    def start(self, function: Callable[[], Result]) -> "asyncio.Future[Result]":
+    def start[Result](self, function: Callable[[], Result]) -> asyncio.Future[Result]:
         call = self.pool.submit(function)
         self._unfinished[call] = os.getpid()
         call.add_done_callback(self._unfinished.pop)
@@ -74,13 +71,13 @@ class Threads:
         earlier = [call for call, pid in self._unfinished.copy().items() if pid == os.getpid()]
         await closers.run_to_end(lambda: (wait(earlier), close()))
 
-    async def run(
+    async def run[**Arguments, Result](
         self, function: Callable[Arguments, Result], /, *arguments: Arguments.args, **options: Arguments.kwargs
     ) -> Result:
         """A cancellation drops the call if it has not begun."""
         return await self.start(partial(function, *arguments, **options))
 
-    async def run_to_end(
+    async def run_to_end[Result](
         self, function: Callable[[], Result], undo: Callable[[Result], object] | None = None
     ) -> Result:
         """A cancellation waits for the call, and for `undo` of its result."""
@@ -112,10 +109,7 @@ class Closable(Protocol):
     async def close(self) -> None: ...
 
 
-Opened = TypeVar("Opened", bound=Closable)
-
-
-class Opening(Coroutine[Any, Any, Opened]):
+class Opening[Opened: Closable](Coroutine[Any, Any, Opened]):
     """The result of an asynchronous `open`. You can await it, pass it to `create_task`, or use it in `async with`."""
 
     def __init__(self, opening: Coroutine[Any, Any, Opened]) -> None:

@@ -6,7 +6,6 @@ from collections import OrderedDict
 from collections.abc import Callable, Hashable
 from concurrent.futures import CancelledError, Future
 from contextlib import suppress
-from typing import Generic, TypeVar
 
 from kstore.client.stores.background import LONGEST_WAIT_S
 from kstore.errors import KafkaError
@@ -14,10 +13,8 @@ from kstore.server.lazy_threads import LazyThreads
 
 THREADS = 8
 
-Value = TypeVar("Value")
 
-
-class Downloads(Generic[Value]):
+class Downloads[Value]:
     """Keeps the results that were used last. Each change is one operation of a dict, so it needs no lock."""
 
     def __init__(self, capacity: int) -> None:

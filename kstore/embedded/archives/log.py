@@ -3,7 +3,7 @@
 import os
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import NoReturn, TypeVar, cast
+from typing import NoReturn, cast
 
 from kstore.client.stores.catalog import ArchivedTopic
 from kstore.embedded.archives.current_manifest import CurrentManifest
@@ -27,8 +27,6 @@ from kstore.remote.rows import GIVEN_UP, Row, Rows
 BLOCKS_AHEAD = THREADS
 CACHED_BLOCKS = 32
 CACHED_FOOTERS = 256
-
-Result = TypeVar("Result")
 
 
 class Caches:
@@ -61,7 +59,7 @@ class ArchivedLog(ReadonlyLog, OwnScanner):
         self._check()
         return self._manifest.get()
 
-    def _with_manifest(self, read: Callable[[Manifest], Result]) -> Result:
+    def _with_manifest[Result](self, read: Callable[[Manifest], Result]) -> Result:
         """An object may be missing only because the manifest is outdated."""
         self._check()
         try:

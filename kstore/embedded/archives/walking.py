@@ -34,7 +34,7 @@ def find_partitions(
 
 
 # The position of each batch in its object, with the batch, or with the reason why its block cannot be read.
-Walk = Iterator[tuple[int, RecordBatch | str]]
+type Walk = Iterator[tuple[int, RecordBatch | str]]
 
 
 def walk_objects(rows: Iterable[tuple[ArchiveFiles, Row]]) -> Iterator[tuple[ArchiveFiles, Row, Walk]]:

@@ -36,7 +36,7 @@ def discard(directory: str) -> None:
     shutil.rmtree(directory, ignore_errors=True)
 
 
-def remove_with(owner: object, directory: str) -> "weakref.finalize[..., object]":
+def remove_with(owner: object, directory: str) -> weakref.finalize[..., object]:
     """Removes `directory` when the result is called, when `owner` is deleted, or when the process ends."""
     return weakref.finalize(owner, _remove, directory, os.getpid())
 

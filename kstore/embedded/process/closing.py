@@ -4,12 +4,10 @@ from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack
 from types import TracebackType
-from typing import Generic, Self, TypeVar
+from typing import Self
 
 from kstore._native.signals import uninterrupted
 from kstore.log.dirs.dir_lock import locks_of_this_thread
-
-Resource = TypeVar("Resource")
 
 
 class Closable:
@@ -52,7 +50,7 @@ def close_all(closes: Iterable[Callable[[], object]]) -> None:
         raise first
 
 
-class Parts(Generic[Resource]):
+class Parts[Resource]:
     """The objects that their owner closes. Threads and signal handlers share it without a lock.
 
     Each change is one operation of a dict, so an open object never falls out.
@@ -75,7 +73,7 @@ class Parts(Generic[Resource]):
         self._parts[part] = None
 
 
-def take(undo: ExitStack, create: Callable[[], Resource], release: Callable[[Resource], object]) -> Resource:
+def take[Resource](undo: ExitStack, create: Callable[[], Resource], release: Callable[[Resource], object]) -> Resource:
     """Creates a resource that `undo` releases. No signal handler runs between the two."""
     created: list[Resource] = []
     undo.callback(lambda: [release(resource) for resource in created])
@@ -94,7 +92,7 @@ def take(undo: ExitStack, create: Callable[[], Resource], release: Callable[[Res
     return created[0]
 
 
-def open_or_undo(open_it: Callable[[ExitStack], Resource]) -> Resource:
+def open_or_undo[Resource](open_it: Callable[[ExitStack], Resource]) -> Resource:
     """Calls `open_it`. If that does not return, the resources that it has taken are released."""
     undo = ExitStack()
     try:

@@ -11,7 +11,10 @@ _functions: list[Callable[[], object]] = []
 
 
 def call_at_exit(function: Callable[[], object]) -> None:
-    """Also works in a child of `multiprocessing`, which runs no `atexit` hooks. `function` may be called twice."""
+    """Also works in a child of `multiprocessing`, which forgets the `atexit` hooks of its parent.
+
+    `function` may be called twice.
+    """
     atexit.register(function)
     _functions.append(function)
 
@@ -28,8 +31,7 @@ def _call_after_threads() -> None:
 
 def _on_end_of_main_thread() -> None:
     if is_multiprocessing_child():
-        with suppress(RuntimeError):  # Python 3.12.0 to 3.12.2 start no thread now.
-            threading.Thread(target=_call_after_threads, name=_THREAD_NAME, daemon=False).start()
+        threading.Thread(target=_call_after_threads, name=_THREAD_NAME, daemon=False).start()
 
 
 def is_in_exit_hook() -> bool:

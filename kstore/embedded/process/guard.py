@@ -8,14 +8,14 @@ import logging
 import os
 import threading
 from collections.abc import Callable
-from typing import NoReturn
+from typing import NoReturn, override
 from weakref import WeakSet
 
 from kstore._native.monitor import Monitor, after_fork, notice_fork
 from kstore.embedded.process.threads import is_this_thread_awaited_by
 from kstore.errors import ClosedError, ForkedError
 
-_guards: "WeakSet[Guard]" = WeakSet()
+_guards: WeakSet[Guard] = WeakSet()
 
 
 class Guard(Monitor):
@@ -43,6 +43,7 @@ class Guard(Monitor):
             self.refusal = f"{self.name} is closed"
         self.notify_all()
 
+    @override
     def run_to_end(self, function: Callable[[], object]) -> None:
         """A thread that the close waits for leaves the call to a new thread, because it would wait for itself."""
         if not self.is_forked and is_this_thread_awaited_by(self):

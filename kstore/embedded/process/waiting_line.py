@@ -9,7 +9,7 @@ from contextlib import ExitStack, contextmanager
 from time import monotonic
 
 from kstore._native.signals import uninterrupted
-from kstore.embedded.process.closing import Resource, open_or_undo
+from kstore.embedded.process.closing import open_or_undo
 from kstore.embedded.process.wakeup import Wakeup
 from kstore.errors import DirectoryInUseError
 
@@ -18,7 +18,7 @@ RETRY_S = 0.01
 # The others try it so rarely, because the first one may be held up, as by a blocked event loop or a signal handler.
 RARE_RETRY_S = 2.0
 
-Wake = Callable[[], object]
+type Wake = Callable[[], object]
 
 # Each change is one operation of a dict, so it needs no lock.
 _lines: dict[str, dict[Wake, None]] = {}
@@ -54,7 +54,7 @@ def pauses_in_line(path: str | os.PathLike[str], wait_s: float | None, wake: Wak
             following()
 
 
-def open_when_free(
+def open_when_free[Resource](
     path: str | os.PathLike[str], open_it: Callable[[ExitStack], Resource], wait_s: float | None
 ) -> Resource:
     """As `open_or_undo`, and repeats the call for `wait_s` while the directory is in use. Signals end the wait."""

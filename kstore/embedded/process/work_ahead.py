@@ -10,18 +10,15 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterator
 from contextlib import suppress
 from sys import is_finalizing
-from typing import Generic, TypeVar
 
 from kstore.embedded.process.green_threads import has_green_threads
 from kstore.embedded.process.threads import start_thread
-
-Result = TypeVar("Result")
 
 # With fewer jobs a thread would run out of work while the reader does a job itself.
 JOBS_PER_CORE = 2
 
 
-class Job(Generic[Result]):
+class Job[Result]:
     """`work` must have no side effects, because it is repeated if it fails or if its thread is lost."""
 
     def __init__(self, work: Callable[[], Result], *, is_parallel: bool) -> None:
@@ -43,7 +40,7 @@ class Job(Generic[Result]):
         return self.results[0] if self.results else self.work()
 
 
-class WorkAhead(Generic[Result]):
+class WorkAhead[Result]:
     def __init__(self, name: str, cores: int) -> None:
         self._name = name
         self._max_threads = 0 if has_green_threads() else cores - 1
@@ -52,7 +49,7 @@ class WorkAhead(Generic[Result]):
         self._jobs: deque[Job[Result]] = deque()
         self._waiting: deque[Job[Result]] = deque()
 
-    def results(self, jobs: Iterator[Job[Result]]) -> Generator[Result, None, None]:
+    def results(self, jobs: Iterator[Job[Result]]) -> Generator[Result]:
         """Yields the results in order. Only the reader advances `jobs`, whose error comes after the earlier results."""
         try:
             while True:

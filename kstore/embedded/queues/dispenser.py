@@ -62,7 +62,7 @@ EXPIRED = "the job was held for longer than lock_s"
 DROPPED = "the program dropped the job without accept(): use `with job:`"
 WORKER_ENDED = "the worker ended while it had the job"
 
-Delivery = tuple[Record, int, Lease]  # the number is the delivery count
+type Delivery = tuple[Record, int, Lease]  # the number is the delivery count
 
 
 class Dispenser:

@@ -62,7 +62,7 @@ class JobReader:
         try:
             if is_in_place or (self._skip(offset, end_offset) and not self._watch.is_due(end_offset, end_offset)):
                 return self._deliver(end_offset)
-        except (OffsetOutOfRangeError, CorruptRecordError):
+        except OffsetOutOfRangeError, CorruptRecordError:
             pass  # The queue may have passed the deleted or damaged records, or not have reached the truncated ones.
         self.damaged_offset = end_offset
         self._progress = progress_from(self._log, self._file.place, self._settings.isolation, follows=True)

@@ -18,7 +18,7 @@ PATIENCE_S = 30.0
 # It waits again, twice as long, after so many times its last wait. Its jobs may be long.
 REST_FACTOR = 4
 
-_by_queue: "WeakValueDictionary[str, PoisonJobs]" = WeakValueDictionary()
+_by_queue: WeakValueDictionary[str, PoisonJobs] = WeakValueDictionary()
 os.register_at_fork(after_in_child=_by_queue.clear)
 
 
@@ -32,7 +32,7 @@ def is_poison(status: Change | None, max_deliveries: int) -> bool:
     return status is not None and status.cause == CRASHED and status.count + 1 >= max_deliveries
 
 
-def poison_jobs_of(path: str, worker: Worker) -> "PoisonJobs":
+def poison_jobs_of(path: str, worker: Worker) -> PoisonJobs:
     poison_jobs = _by_queue.setdefault(path, PoisonJobs())
     poison_jobs.workers[worker.number] = worker
     return poison_jobs

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from time import monotonic
 from types import TracebackType
-from typing import Any, NamedTuple, Self, TypeVar
+from typing import Any, NamedTuple, Self
 from weakref import WeakSet
 
 from kstore._native.batches.record import Record
@@ -34,8 +34,6 @@ _rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=60)
 # An append wakes a waiting worker at once. It looks so often for jobs that have returned.
 POLL_S = 0.1
 USUAL_DELAY = -1
-
-Result = TypeVar("Result")
 
 
 class FailedJobFields(NamedTuple):
@@ -101,7 +99,7 @@ class Job(JobRecord):
 
     __slots__ = ("__weakref__", "_dispenser", "_file", "_flushes", "_lease")
 
-    def __init__(self, queue: "Queue", delivery: Delivery) -> None:
+    def __init__(self, queue: Queue, delivery: Delivery) -> None:
         # A queue may get new parts in a forked child. Its jobs stay the parent's.
         self._file, self._dispenser, self._flushes = queue._file, queue._dispenser, queue._settings.flush
         self.record, self.delivery_count, self._lease = delivery
@@ -190,7 +188,7 @@ class Queue(Closable):
         self._file.run(self._file.hold_compaction)
         return self
 
-    def _run(self, function: Callable[..., Result], *arguments: object) -> Result:
+    def _run[Result](self, function: Callable[..., Result], *arguments: object) -> Result:
         """A second call finds the file loaded again, and so a recovery of the log taken into account."""
         try:
             return self._file.run(function, *arguments)

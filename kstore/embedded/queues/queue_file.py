@@ -20,6 +20,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from difflib import get_close_matches
 from shlex import quote
+from typing import override
 
 from kstore._native.storage.new_files import open_file
 from kstore._native.system import calls
@@ -68,6 +69,7 @@ class QueueFile(Guard, StoredQueue):
         self._is_known_to_cleaner = os.path.dirname(path) == log.path and path.endswith(QUEUE_SUFFIX)
         self._hold: tuple[int, object] = -1, None
 
+    @override
     def _on_long_wait(self) -> None:
         self._long_wait.on_refused(lambda: calls.flock_holder(self.path), self.position)
 
@@ -97,6 +99,7 @@ class QueueFile(Guard, StoredQueue):
 
     # --- loading and replacing ---
 
+    @override
     def load(self, status: os.stat_result) -> None:
         if not stat.S_ISREG(status.st_mode):
             raise QueueError(f"{self.path} is not a regular file: see `ls -l {quote(self.path)}`")
@@ -150,6 +153,7 @@ class QueueFile(Guard, StoredQueue):
             )
             logger.warning(line, self.path, similar[0])
 
+    @override
     def compact(self) -> None:
         try:
             self._replace(self._snapshot(self.changes_below(LONG_MAX), self.place).padded)
@@ -158,6 +162,7 @@ class QueueFile(Guard, StoredQueue):
                 raise
             self.limit = self.position + 100 * ENTRY_SIZE  # `store` continues until the file cannot grow.
 
+    @override
     def compact_in_place(self) -> None:
         self._overwrite(self._snapshot(self.changes_below(LONG_MAX), self.place))
 
@@ -241,6 +246,7 @@ class QueueFile(Guard, StoredQueue):
         self.errors.close()
         self.worker.leave()
 
+    @override
     def forked(self) -> None:
         """The child's descriptors would keep the parent's jobs and locks after the parent's death."""
         super().forked()

@@ -17,8 +17,8 @@ if TYPE_CHECKING:
 
 class QueueSource(ReadableLog):
     def queue(
-        self, name: str | None = None, *, path: str | os.PathLike[str] | None = None, **options: "Unpack[QueueOptions]"
-    ) -> "Queue":
+        self, name: str | None = None, *, path: str | os.PathLike[str] | None = None, **options: Unpack[QueueOptions]
+    ) -> Queue:
         """Opens a queue, which hands out each record as a job to one of its workers. A new queue begins at the start of
         the log.
 
@@ -27,7 +27,7 @@ class QueueSource(ReadableLog):
         """
         return self._new_queue(name, path, options)._open()
 
-    def _new_queue(self, name: str | None, path: str | os.PathLike[str] | None, options: "QueueOptions") -> "Queue":
+    def _new_queue(self, name: str | None, path: str | os.PathLike[str] | None, options: QueueOptions) -> Queue:
         load("kstore.embedded.queues.queue")
         from kstore.embedded.queues.queue import Queue
         from kstore.embedded.queues.settings import settings_of

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from shlex import quote
-from typing import NamedTuple, Self
+from typing import NamedTuple, Self, override
 from zlib import crc32
 
 from kstore.embedded.reading.cursor_commit import checksum_of
@@ -172,6 +172,7 @@ class QueueCopy(StoredQueue):
 
     content = b""
 
+    @override
     def read(self, size: int) -> bytes:
         return self.content[:size]
 

@@ -81,7 +81,7 @@ class Cursor:
         # True while a read-only log is as a power cut has left it, and ends before the committed place.
         self._is_ahead = False
 
-    def _open(self) -> "Cursor":
+    def _open(self) -> Cursor:
         with suppress(KstoreError):  # A read reports the error.
             self._log._check_intact()
             self._file.reserve()

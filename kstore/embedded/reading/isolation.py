@@ -10,7 +10,7 @@ from typing import Literal
 from kstore._native.batches.batch import RecordBatch
 from kstore.log.segment.transaction_index import AbortedTxn
 
-Isolation = Literal["read_uncommitted", "read_committed"]
+type Isolation = Literal["read_uncommitted", "read_committed"]
 """Which records of transactions a read returns. "read_uncommitted" returns all of them. "read_committed" leaves out
 aborted transactions, and stops before the first open one."""
 READ_UNCOMMITTED: Isolation = "read_uncommitted"
@@ -33,7 +33,7 @@ class VisibleRange:
     def has_aborted(self) -> bool:
         return bool(self._aborted or self._last_offsets)
 
-    def copy(self) -> "VisibleRange":
+    def copy(self) -> VisibleRange:
         """The same range for another reader. `has` must not have been called."""
         return VisibleRange(self.end_offset, self._aborted)
 
@@ -50,7 +50,7 @@ class VisibleRange:
 
 # (offset, until) -> the committed records between them. It may end before `until`: at the last stable offset, or after
 # some records, so that a reader need not wait until all transactions of a large log are found.
-FindCommitted = Callable[[int, int], VisibleRange]
+type FindCommitted = Callable[[int, int], VisibleRange]
 
 
 def find_visible(find_committed: FindCommitted | None, offset: int, until: int) -> VisibleRange:

@@ -213,7 +213,7 @@ class ReadableLog(Source):
         since: Time | None = None,
         before: Time | None = None,
         isolation: Isolation = READ_COMMITTED,
-    ) -> "Scan":
+    ) -> Scan:
         """Selects records like `read`, and returns them in a form that data frames accept, as in
         `polars.DataFrame(log.scan())`. It requires pyarrow.
 
@@ -230,7 +230,7 @@ class ReadableLog(Source):
         """
         return Table(self)
 
-    def send_slice(self, sock: "socket.socket", offset: int, max_bytes: int) -> Sent:
+    def send_slice(self, sock: socket.socket, offset: int, max_bytes: int) -> Sent:
         """Sends whole batches to a socket with sendfile, beginning with the batch that contains `offset`.
 
         It sends at most `max_bytes`, unless the first batch alone is larger. The result contains the offset for the

@@ -9,10 +9,10 @@ from kstore.model import TopicPartition
 
 # (offset, approximate size) -> batches from the one with the offset on. The last one may be incomplete. b"" at the end
 # of the log.
-Fetch = Callable[[int, int], "FileSlice | bytes"]
+type Fetch = Callable[[int, int], "FileSlice | bytes"]
 
 
-def content(piece: "FileSlice | bytes") -> bytes:
+def content(piece: FileSlice | bytes) -> bytes:
     return piece if isinstance(piece, bytes) else piece.read()
 
 

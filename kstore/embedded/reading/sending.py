@@ -31,7 +31,7 @@ class Slice:
 
     __slots__ = ("_piece", "next_offset", "size")
 
-    def __init__(self, piece: "FileSlice | bytes", offset: int, end_offset: int) -> None:
+    def __init__(self, piece: FileSlice | bytes, offset: int, end_offset: int) -> None:
         self.size = 0
         self.next_offset = offset
         self._piece = piece  # Bytes come from an archive, and the end of a log is b"".
@@ -53,13 +53,13 @@ class Slice:
         return self._piece.send_to(descriptor, already_sent, self.size - already_sent)
 
 
-def is_plain(sock: "socket.socket") -> bool:
+def is_plain(sock: socket.socket) -> bool:
     """True if the socket does not use TLS."""
     ssl = sys.modules.get("ssl")
     return ssl is None or not isinstance(sock, ssl.SSLSocket)
 
 
-def send(sock: "socket.socket", piece: Slice) -> None:
+def send(sock: socket.socket, piece: Slice) -> None:
     """Sends all bytes, within the timeout of the socket. Raises TimeoutError, OSError."""
     timeout_s = sock.gettimeout()
     if timeout_s == 0:

@@ -19,7 +19,7 @@ EVENT = struct.Struct("iIII")
 SHORTEST_PAUSE_S = 0.001
 LONGEST_PAUSE_S = 0.1
 
-Wake = Callable[[], object]
+type Wake = Callable[[], object]
 
 
 def pauses_s() -> Iterator[float]:
@@ -47,7 +47,7 @@ class DirectoryChanges:
                 if self._descriptor < 0:
                     uninterrupted(self._start)
                 waiting = self._waiting.setdefault(watch_once(self._descriptor, directory), waiting)
-            except (OSError, RuntimeError):
+            except OSError, RuntimeError:
                 is_watched = False
             waiting.add(wake)
         try:

@@ -13,7 +13,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import lru_cache, partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from kstore._native.batches.record import Record
 from kstore._native.storage.file_records import FileSlice
@@ -76,8 +76,6 @@ ENTRIES_AT_ONCE = 500
 # Number of segments whose positions a log remembers.
 KNOWN_SEGMENTS = 64
 SWAPPED_LOG_SUFFIX = LOG_SUFFIX + SWAP_SUFFIX
-
-Result = TypeVar("Result")
 
 
 class Names(NamedTuple):
@@ -163,8 +161,8 @@ class LogInFiles(QueueSource, Closable):
         for number in range(max(bisect_right(bases, offset) - 1, 0), len(bases)):
             yield OpenSegment(self._paths_of(names, bases[number]), is_last=number == len(bases) - 1)
 
-    def _look(
-        self, function: "Callable[[Names], Result]", used: Callable[[Names], object] = lambda names: names.files
+    def _look[Result](
+        self, function: Callable[[Names], Result], used: Callable[[Names], object] = lambda names: names.files
     ) -> Result:
         """Calls `function` with the names of the segments, and again if the `used` ones have changed meanwhile.
 

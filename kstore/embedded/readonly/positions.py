@@ -19,7 +19,7 @@ INTERVAL_BYTES = 4096
 MAX_OWN_ENTRIES = 4096
 
 # The last offset of a batch, and its position.
-Entry = tuple[int, int]
+type Entry = tuple[int, int]
 
 
 class Positions(PositionsCore):
@@ -59,7 +59,7 @@ class Positions(PositionsCore):
         index = self._index
         try:
             return index.lookup(offset)
-        except (FileNotFoundError, CorruptIndexError, ValueError):
+        except FileNotFoundError, CorruptIndexError, ValueError:
             return self._base_offset, 0
         finally:
             index.release_descriptor()

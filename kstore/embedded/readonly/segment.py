@@ -103,7 +103,7 @@ class OpenSegment:
         """False if a truncation has removed it."""
         try:
             return batch is not None and self._records.search_for_offset(0, batch.position) == batch
-        except (CorruptRecordError, UnsupportedForMessageFormatError, ValueError):
+        except CorruptRecordError, UnsupportedForMessageFormatError, ValueError:
             return False
 
     def _position_before_torn_appends(self, writer: Writer) -> int:

@@ -12,7 +12,7 @@ import os
 from abc import abstractmethod
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.storage.writeback import start_writeback
@@ -127,6 +127,7 @@ class Appender(Guard, AppenderCore):
         self._long_wait = LongWait(self.name)
 
     @abstractmethod
+    @override
     def join(self) -> SharedPage: ...
 
     @property
@@ -160,17 +161,20 @@ class Appender(Guard, AppenderCore):
         self.page.raise_to(HAS_FAILED, error.errno not in OUT_OF_DESCRIPTORS)
         return self._log_dir.sync_error(doing, error)
 
+    @override
     def _on_long_wait(self) -> None:
         self._long_wait.on_refused(
             lambda: calls.flock_holder(os.path.join(self.root, SHARED_FILE)), self.page.end_offset
         )
 
+    @override
     def _write_error(self, number: int) -> KafkaStorageError:
         error = OSError(number, os.strerror(number))
         return self._shared(self._log_dir.io_error(f"appending records to {self.topic_partition}", error))
 
     # --- the end of the log ---
 
+    @override
     def _append_rarely(self, batch: RecordBatch, now_ms: int, expected_offset: int | Precondition | None) -> None:
         if len(self._written) > MAX_UNFLUSHED_SEGMENTS:
             self.flush()
@@ -258,12 +262,14 @@ class Appender(Guard, AppenderCore):
         if (segment := self._segment) is not None:
             start_writeback([segment._records])
 
+    @override
     def sync(self, end_offset: int) -> None:
         """Threads and processes that wait meanwhile share the next fsync. Appends continue."""
         if self._synced_offset < end_offset:
             self._syncing.run_step(self._sync, end_offset)
         self._drop_mark(self._synced_offset)
 
+    @override
     def check_not_in_step(self) -> None:
         """An fsync counts too, because the writer of a batch and the maintainer wait for it."""
         super().check_not_in_step()

@@ -1,6 +1,6 @@
 from abc import abstractmethod
 from collections.abc import Callable
-from typing import NoReturn, TypeVar, TypeVarTuple
+from typing import NoReturn
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.builder import BatchBuilder
@@ -10,9 +10,6 @@ from kstore._native.storage.file_records import FileRecords
 from kstore.embedded.paths.directory_locks import UnflushedMarks
 from kstore.embedded.shared.appender import Precondition
 from kstore.embedded.shared_page import SharedPage
-
-_Result = TypeVar("_Result")
-_Arguments = TypeVarTuple("_Arguments")
 
 def set_size(records: FileRecords, size: int) -> None: ...
 
@@ -32,7 +29,9 @@ class AppenderCore(Monitor):
     ) -> int: ...
     def _drop_mark(self, synced_offset: int) -> None: ...
     def _write(self, segment: SegmentCore, batch: RecordBatch) -> None: ...
-    def run_exclusive(self, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments) -> _Result: ...
+    def run_exclusive[*Arguments, Result](
+        self, function: Callable[[*Arguments], Result], *arguments: *Arguments
+    ) -> Result: ...
 
     # The steps that `SharedHost` in `host.py` adds:
 

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from functools import partial
 from time import sleep
+from typing import override
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.monitor import notice_fork
@@ -61,7 +62,7 @@ COMPACTED_MAINTENANCE_MS = 15_000
 IDLE_MAINTENANCE_MS = 300_000
 UNINDEXED_BYTES = 16 * 1024 * 1024
 
-Work = Callable[[Maintainer], object]
+type Work = Callable[[Maintainer], object]
 
 
 class SharedHost(Appender):
@@ -109,6 +110,7 @@ class SharedHost(Appender):
 
     # --- joining ---
 
+    @override
     def join(self) -> SharedPage:
         self.check()
         if self._page is None:
@@ -192,10 +194,11 @@ class SharedHost(Appender):
     def _ask(self, question: Callable[[Subject], bool], subject: Subject) -> bool:
         try:
             return question(subject)
-        except (OSError, ValueError):  # for a descriptor that a `close` has just ended
+        except OSError, ValueError:  # for a descriptor that a `close` has just ended
             self.check()
             raise
 
+    @override
     def _check_keys(self, batch: RecordBatch) -> None:
         """A member that compacts has already refused such a record, so any member that differs from this one does."""
         if self._ask(self._membership.all_agree_on, Subject.COMPACTION):
@@ -331,6 +334,7 @@ class SharedHost(Appender):
 
     # --- leaving ---
 
+    @override
     def run_to_end(self, function: Callable[[], object]) -> None:
         notice_fork()
         again = partial(self.run_to_end, function)

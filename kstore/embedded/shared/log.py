@@ -4,7 +4,7 @@ import os
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from functools import partial
-from typing import TYPE_CHECKING, NoReturn, Self, SupportsIndex
+from typing import TYPE_CHECKING, NoReturn, Self, SupportsIndex, override
 
 from kstore._native.batches.record import Record
 from kstore._native.monitor import Monitor
@@ -165,6 +165,7 @@ class SharedLog(WritableLog, LogInFiles):
         """Only the start that the files show. The page has the end, but it does not know of retention."""
         return super()._start(self._names())
 
+    @override
     def _find_record(self, offset: int, place: Place | None = None) -> Record | None:
         (host := self._host).check()
         page = host._page or host.join()
@@ -188,7 +189,7 @@ class SharedLog(WritableLog, LogInFiles):
     def _may_delete_finished(self) -> bool:
         return super()._may_delete_finished() and self._host.may_delete_finished()
 
-    def _finished_offset(self, readers: "NamedReaders", least: int) -> int | None:
+    def _finished_offset(self, readers: NamedReaders, least: int) -> int | None:
         offset = super()._finished_offset(readers, least)
         return offset if offset is not None and self._host.hide_finished(offset) else None
 
@@ -230,7 +231,7 @@ class SharedLog(WritableLog, LogInFiles):
 def open_shared(
     path: str | os.PathLike[str],
     options: Mapping[str, OptionValue],
-    readers: "NamedReaders | None",
+    readers: NamedReaders | None,
     undo: ExitStack,
     *,
     clock: Clock | None,

@@ -6,7 +6,7 @@ because there may be records behind that end.
 
 import os
 from contextlib import suppress
-from typing import NoReturn, cast
+from typing import NoReturn, cast, override
 
 from kstore._native.storage.file_records import FileRecords
 from kstore.clock import Clock
@@ -27,6 +27,7 @@ from kstore.model import TopicPartition
 
 
 class UncutRecords(FileRecords):
+    @override
     def truncate_to(self, size: int) -> NoReturn:
         raise CorruptRecordError(f"{self.path} is damaged at position {size}")
 

@@ -53,7 +53,7 @@ LOCK_BYTES = 2**62 - 1
 PRESENT = 2**62 + 1
 NETWORK_FILE_SYSTEMS = (b"nfs", b"nfs4", b"cifs", b"smb3", b"ceph", b"afs", b"lustre", b"fuse.sshfs", b"fuse.glusterfs")
 
-_memberships: "WeakSet[Membership]" = WeakSet()
+_memberships: WeakSet[Membership] = WeakSet()
 # No fork comes between the opening of a file and its entry in `_files`.
 _forks = Monitor()
 

@@ -10,7 +10,7 @@ import logging
 from collections.abc import Callable, Container, Iterable, Mapping
 from errno import ENOENT
 from functools import cache
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from kstore.common.late_imports import load
 from kstore.errors import CorruptRecordError, DiskWaitError, KafkaError, KafkaStorageError, KstoreError, NotCachedError
@@ -43,11 +43,9 @@ WAIT_MS = 1000
 # The part of a log that is only trimmed.
 NOTHING_DIRTY = Cleanable(0, 0, 0, 0, is_overdue=False)
 
-Result = TypeVar("Result")
-
 
 @cache
-def cleaning_class() -> "type[Cleaning]":
+def cleaning_class() -> type[Cleaning]:
     """Imports the class at the first call, because most brokers do not need it at startup."""
     load("kstore.log.cleaner.cleaning.cleaning")
     from kstore.log.cleaner.cleaning.cleaning import Cleaning
@@ -62,7 +60,7 @@ class CleaningWork:
     is its failure, and `has_more` is true if it has ended early at a full map.
     """
 
-    def __init__(self, cleaner: "LogCleaner", log: PartitionLog, cleaning: "Cleaning", monotonic_ms: int) -> None:
+    def __init__(self, cleaner: LogCleaner, log: PartitionLog, cleaning: Cleaning, monotonic_ms: int) -> None:
         self._began_ms = monotonic_ms
         self.elapsed_ms = 0
         self._cleaner = cleaner
@@ -273,7 +271,7 @@ class LogCleaner:
                 return work
         return None
 
-    def _if_free(self, log: PartitionLog, function: Callable[..., Result], *times: int) -> Result | None:
+    def _if_free[Result](self, log: PartitionLog, function: Callable[..., Result], *times: int) -> Result | None:
         """Calls a function of the log, unless the log cannot be cleaned now. None also after an error."""
         if log in self.in_progress or log in self.uncleanable or not self._is_available(log):
             return None

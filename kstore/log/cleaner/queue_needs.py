@@ -25,7 +25,7 @@ def oldest_need(log: PartitionLog) -> tuple[int, str]:
     directory = log.directory.path
     try:
         paths = find_readers(directory, has_own_root=log.log_dir.has_single_log)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         paths = set()
     except OSError:
         return 0, directory

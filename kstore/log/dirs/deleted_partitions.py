@@ -80,7 +80,7 @@ class DeletedPartitions:
     def add_directory(self, log_dir: LogDir, directory: Directory, now_ms: int) -> None:
         self._waiting.append(DeletedDirectory(Delay(now_ms, self.delay_ms), log_dir, directory))
 
-    def take_due(self, now_ms: int, monotonic_ms: int) -> "list[RemoveDirectoryWork]":
+    def take_due(self, now_ms: int, monotonic_ms: int) -> list[RemoveDirectoryWork]:
         due = [deleted for deleted in self._waiting if deleted.is_due(now_ms, monotonic_ms)]
         if due:
             self._waiting = [deleted for deleted in self._waiting if not deleted.is_due(now_ms, monotonic_ms)]

@@ -36,7 +36,7 @@ from kstore.log.file_table import LOCK_FILE
 PIDS = 2**22
 NOT_SUPPORTED = (errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP)
 
-_held: "WeakValueDictionary[str, DirLock]" = WeakValueDictionary()
+_held: WeakValueDictionary[str, DirLock] = WeakValueDictionary()
 _registry = Monitor()
 
 
@@ -111,7 +111,7 @@ def is_replaced_directory(directory: str) -> bool:
     return False
 
 
-def locks_of_this_thread() -> "set[DirLock]":
+def locks_of_this_thread() -> set[DirLock]:
     return {lock for lock in _registry.run_locked(lambda: list(_held.values())) if lock.thread == threading.get_ident()}
 
 

@@ -405,7 +405,7 @@ class LogTable:
                 topic_id=topic_id,
                 producer_id_expiration_ms=self.producer_id_expiration_ms,
             )
-        except (OSError, KafkaStorageError):
+        except OSError, KafkaStorageError:
             if created:
                 # Remove the half-created directory. The partition is created in another log directory, and the next
                 # start would find an empty duplicate here.

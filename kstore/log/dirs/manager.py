@@ -74,7 +74,7 @@ __all__ = ["CLEAN_SHUTDOWN_FILE", "IsStray", "LogManager"]
 
 
 @cache
-def cleaner_class() -> "type[LogCleaner]":
+def cleaner_class() -> type[LogCleaner]:
     """Imports the class at the first call, because a program that only appends to a log does not need it."""
     load("kstore.log.cleaner.cleaner")
     from kstore.log.cleaner.cleaner import LogCleaner
@@ -146,7 +146,7 @@ class LogManager(LogTable):
         producer_id_expiration_ms: int = 86_400_000,
         producer_id_expiration_check_ms: int = 600_000,
         broker_epoch: int = -1,
-        cleaner_config: "CleanerConfig | None" = None,
+        cleaner_config: CleanerConfig | None = None,
         takes_locks: bool = True,
         has_cleaner: bool = True,
         has_other_replicas: bool = False,

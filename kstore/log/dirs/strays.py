@@ -17,7 +17,7 @@ from kstore.model import TopicPartition
 logger = logging.getLogger(__name__)
 
 # True if the partition, with this topic id or with none, is no replica of this broker.
-IsStray = Callable[[TopicPartition, bytes | None], bool]
+type IsStray = Callable[[TopicPartition, bytes | None], bool]
 # A crash can leave a new log without records and without its topic id. `IsStray` then gets this value as the id, and
 # the log may belong to any topic of its name (rule durable-topics).
 NEW_LOG = b""

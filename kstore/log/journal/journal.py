@@ -9,6 +9,7 @@ calls all methods, and none of them waits for the disk.
 import fcntl
 import os
 from collections.abc import Callable
+from typing import override
 
 from kstore._native.log.journal import BLOCK_BYTES, JournalCore
 from kstore.errors import KafkaError, KafkaStorageError
@@ -17,7 +18,7 @@ from kstore.log.partition.log_state import LogState
 from kstore.log.storage.log_dir import LogDir
 from kstore.model import LONG_MAX, TopicPartition
 
-OnVoided = Callable[[KafkaError | None], object]
+type OnVoided = Callable[[KafkaError | None], object]
 
 
 class Journal(JournalCore):
@@ -112,10 +113,12 @@ class Journal(JournalCore):
         """Closes the files, and leaves them as they are."""
         self.current, self.ready, self.sealed, self.deleted = None, [], [], {}
 
+    @override
     def _on_full(self) -> None:
         self.seal()
         self._on_work()
 
+    @override
     def _on_error(self, number: int) -> None:
         """No round may follow a failed one in its file, because that would look like damage."""
         self.close(OSError(number, os.strerror(number)))
@@ -158,6 +161,7 @@ class Journal(JournalCore):
         for log, on_done in waiters:
             on_done(KafkaStorageError(f"the journal still has records of {log.topic_partition}: {reason}"))
 
+    @override
     def _on_voided(self, offsets: dict[LogState, int]) -> None:
         files = self.files
         for log, offset in offsets.items():

@@ -10,6 +10,7 @@ import mmap
 import os
 from collections.abc import Callable
 from contextlib import suppress
+from typing import override
 
 from kstore._native.log.journal import BLOCK_BYTES, JournalFileCore
 from kstore._native.storage.file import open_to_write
@@ -55,6 +56,7 @@ class JournalFile(JournalFileCore):
     def is_removed(self) -> bool:
         return not os.fstat(self.handle.fd).st_nlink
 
+    @override
     def note_size(self, size: int) -> bytes:
         self.noted_size = size
         return Header(self.salt, size, self._inode).encode()

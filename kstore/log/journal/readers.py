@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 MAX_LINKS = 40
 
 
-def unreplayed(root: str, partition: TopicPartition | None = None) -> "Shortfall | None":
+def unreplayed(root: str, partition: TopicPartition | None = None) -> Shortfall | None:
     """Why the partition, or any one of the log directory, may lack acknowledged records. Raises OSError."""
     if not has_journal(root):
         return None
@@ -26,7 +26,7 @@ def unreplayed(root: str, partition: TopicPartition | None = None) -> "Shortfall
     return why_incomplete(root, partition)
 
 
-def unreplayed_partition(directory: str) -> "Shortfall | None":
+def unreplayed_partition(directory: str) -> Shortfall | None:
     """As `unreplayed`. If `directory` is a link, the journal may be next to the link or next to its target."""
     for root, name in _names_of(directory):
         if (partition := parse_partition_dir_name(name)) is not None and (found := unreplayed(root, partition)):

@@ -27,7 +27,7 @@ from kstore.log.storage.log_dir import LogDir
 logger = logging.getLogger(__name__)
 
 # Runs all calls, in any threads, and raises the first error.
-RunAll = Callable[[Sequence[Callable[[], None]]], None]
+type RunAll = Callable[[Sequence[Callable[[], None]]], None]
 
 
 def replay(log_dir: LogDir, other_roots: Sequence[str], run_all: RunAll, *, has_other_replicas: bool) -> None:

@@ -20,7 +20,7 @@ REMEDY = "Start kstore-server on this directory once, or run `kstore log repair 
 # The key of a fault that concerns all partitions.
 ALL = None
 
-Stamp = tuple[tuple[int, int], ...]
+type Stamp = tuple[tuple[int, int], ...]
 
 
 class Shortfall(NamedTuple):

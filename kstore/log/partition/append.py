@@ -6,7 +6,7 @@ stamp-in-place).
 
 from collections.abc import Callable, Iterator
 from itertools import islice
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from kstore._native.batches.batch import HEADER_SIZE, LOG_APPEND_TIME, RecordBatch
 from kstore._native.batches.builder import finish_packed
@@ -56,10 +56,12 @@ class AppendRules(AppendRulesCore):
         self.target_compression = config.target_compression
         self.compression_level = config.compression_level
 
+    @override
     def slow_error(self, batch: RecordBatch, now_ms: int, origin: str) -> SlowBatchError:
         own = RecordBatch(batch.buffer, batch.position)  # `batch` goes on to the next one of the request
         return SlowBatchError(lambda: CheckedBatch(self.check(own, now_ms, origin), self))
 
+    @override
     def check_each_record(self, batch: RecordBatch, now_ms: int) -> None:
         """Raises an error that lists the first MAX_RECORD_ERRORS invalid records (KIP-467)."""
         found = list(islice(self._invalid_records(batch, now_ms), MAX_RECORD_ERRORS))
@@ -83,6 +85,7 @@ class AppendRules(AppendRulesCore):
                 reason = f"record {index} claims to have its timestamp from a broker (LogAppendTime)"
                 yield InvalidRecord(index, reason, has_bad_timestamp=True)
 
+    @override
     def recompress(self, batch: RecordBatch) -> RecordBatch:
         """The same records with the topic's compression. They are processed in pieces, to limit the memory use."""
         load("kstore._native.compression", "kstore._native.decompression")

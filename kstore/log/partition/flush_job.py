@@ -1,6 +1,7 @@
 """The rare steps of a flush job, and the judgement of its failure (`_native/log/flush.pyx`)."""
 
 from contextlib import suppress
+from typing import override
 
 from kstore._native.log.flush import FlushJobCore, Scope
 from kstore.errors import KafkaError, KafkaStorageError
@@ -44,6 +45,7 @@ class FlushJob(FlushJobCore):
         """True if the partition was renamed while the job listed its files. That says nothing of the disk."""
         return self.scope == Scope.RECORD_FILES and isinstance(self.error, FileNotFoundError)
 
+    @override
     def _on_error(self, error: OSError) -> None:
         self.error = error
         # The owner of the log judges a failed write, because the partition may have been deleted since. A broken disk
@@ -51,6 +53,7 @@ class FlushJob(FlushJobCore):
         if not (self.is_writing or self._has_missed_file) or error.errno in DISK_FAILURE_ERRNOS:
             self.log_dir.sync_error(f"flushing {self.directory.path}", error)
 
+    @override
     def _raise_error(self) -> None:
         """After a failed fsync the directory stays offline."""
         assert self.error is not None
@@ -64,6 +67,7 @@ class FlushJob(FlushJobCore):
 
     # --- in the owner of the log ---
 
+    @override
     def _complete_files(self) -> None:
         log = self.log
         if self.cold_file is not None:
@@ -92,6 +96,7 @@ class FlushJob(FlushJobCore):
 
     # --- in any thread ---
 
+    @override
     def _sync_record_files(self) -> None:
         for name in self.directory.names():
             if name.removesuffix(SWAP_SUFFIX).endswith(LOG_SUFFIX) or name == PARTITION_METADATA:
@@ -99,6 +104,7 @@ class FlushJob(FlushJobCore):
         self.directory.sync()
         self.directory.sync_parent()
 
+    @override
     def _replace_files(self) -> None:
         topic_id_file = self.durability.topic_id_file
         self.is_writing = True
@@ -115,6 +121,7 @@ class FlushJob(FlushJobCore):
                 self.epochs.run()
         self.is_writing = False
 
+    @override
     def _sync_names(self) -> None:
         durability, log_dir = self.durability, self.log_dir
         if durability.is_identity_unsynced:

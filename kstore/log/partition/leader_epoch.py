@@ -94,7 +94,7 @@ class EpochWrite:
 
     __slots__ = ("_cache", "entries", "version")
 
-    def __init__(self, cache: "LeaderEpochCache", entries: list[EpochEntry], version: int) -> None:
+    def __init__(self, cache: LeaderEpochCache, entries: list[EpochEntry], version: int) -> None:
         self._cache = cache
         self.entries = entries
         self.version = version

@@ -282,7 +282,7 @@ def _check_log_start(options: LoadOptions, segments: Segments) -> int:
     try:
         for header in active.records.batch_headers(0, active.size):
             end_offset = header.last_offset + 1
-    except (CorruptRecordError, UnsupportedForMessageFormatError):
+    except CorruptRecordError, UnsupportedForMessageFormatError:
         pass  # Recovery or a later read reports it.
     if log_start_offset <= end_offset:
         return log_start_offset
@@ -386,7 +386,7 @@ def _first_epoch(segments: Segments) -> int:
         try:
             for header in segment.records.batch_headers(0, segment.size):
                 return header.partition_leader_epoch
-        except (CorruptRecordError, UnsupportedForMessageFormatError):
+        except CorruptRecordError, UnsupportedForMessageFormatError:
             return -1  # Recovery or a later read reports it.
     return -1
 

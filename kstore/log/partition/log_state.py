@@ -6,6 +6,7 @@ functions on this state, and `PartitionLog` offers them as methods. An underscor
 """
 
 from threading import Lock
+from typing import override
 
 from kstore._native.log.log import LogCore
 from kstore._native.log.producers import CompletedTxn
@@ -189,9 +190,11 @@ class LogState(LogCore):
         """The position of that offset is unknown, so the next flush is direct."""
         self.synced_offset, self.durable_position = min(self.synced_offset, offset), 0
 
+    @override
     def find_cold_ends(self, is_for_abort: bool = False) -> ColdEnds | None:
         return find_cold_ends(self._active, is_for_abort=is_for_abort)
 
+    @override
     def index_abort(self, segment: Segment, completed: CompletedTxn) -> None:
         self._has_aborted, self.aborted_end_offset = True, completed.last_offset + 1
         try:
@@ -206,6 +209,7 @@ class LogState(LogCore):
                 f"{self.topic_partition}: log start offset {offset} is above the high watermark {self.high_watermark}"
             )
 
+    @override
     def maybe_increment_log_start_offset(self, offset: int) -> bool:
         """Raises the log start to `offset`, as for DeleteRecords, retention or a follower. True if it moved.
 
@@ -233,6 +237,7 @@ class LogState(LogCore):
     def latest_epoch(self) -> int:
         return self.leader_epoch_cache.latest_epoch
 
+    @override
     def epoch_end_offset(self, leader_epoch: int) -> EpochEndOffset:
         """The largest epoch not above `leader_epoch`, and its end offset; (-1, -1) if unknown."""
         return self.leader_epoch_cache.end_offset_for(leader_epoch, self.log_end_offset)

@@ -132,7 +132,7 @@ class PartitionLog(LogState):
         marks_gap: bool = False,
         first_dirty_offset: int = -1,
         durable_offset: int = 0,
-    ) -> "PartitionLog":
+    ) -> PartitionLog:
         """Loads the log in `directory`, with recovery unless `clean_shutdown`. An empty directory becomes an empty log.
 
         The offsets are those of the checkpoints. With `high_watermark`, a log start above both it and the log end is
@@ -902,7 +902,7 @@ class PartitionLog(LogState):
             and not self.leader_epoch_cache.has_changed_below(self.log_end_offset)
         )
 
-    def inherit_pending_flush(self, closed: "PartitionLog", job: FlushJob | None) -> None:
+    def inherit_pending_flush(self, closed: PartitionLog, job: FlushJob | None) -> None:
         """Takes over the work of a flush that did not run.
 
         This log was opened on the files of `closed`, and `job` is the last flush of that. The next flush or append of

@@ -372,6 +372,6 @@ def _count_batches_after(segment: Segment, position: int) -> tuple[int, int]:
         for header in segment.records.batch_headers(position, segment.size):
             count += 1
             last_offset = header.last_offset
-    except (CorruptRecordError, UnsupportedForMessageFormatError):
+    except CorruptRecordError, UnsupportedForMessageFormatError:
         pass
     return max(count, 0), last_offset

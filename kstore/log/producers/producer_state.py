@@ -143,7 +143,7 @@ class ProducerState(ProducerStateCore):
 
     # --- snapshots ---
 
-    def copy_from(self, other: "ProducerState") -> None:
+    def copy_from(self, other: ProducerState) -> None:
         """Copies the state of a log with the same end. Raises OSError.
 
         It may have producers whose records are deleted. Then a snapshot is written, because loading the log could not

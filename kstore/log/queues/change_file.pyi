@@ -1,13 +1,10 @@
 import os
 from abc import abstractmethod
 from collections.abc import Callable
-from typing import NoReturn, TypeVar, TypeVarTuple
+from typing import NoReturn
 
 from kstore._native.monitor import Monitor
 from kstore.log.queues.deliveries import Change, Deliveries
-
-_Result = TypeVar("_Result")
-_Arguments = TypeVarTuple("_Arguments")
 
 ENTRY_SIZE: int
 
@@ -25,7 +22,7 @@ class ChangeFile(Monitor):
     limit: int
     writes: int
     def __init__(self, path: str) -> None: ...
-    def run(self, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments) -> _Result: ...
+    def run[*Arguments, Result](self, function: Callable[[*Arguments], Result], *arguments: *Arguments) -> Result: ...
     def interrupted_file(self) -> ChangeFile | None: ...
     def read(self, size: int) -> bytes: ...
     def begin(self, deliveries: Deliveries, content: bytes, header_size: int, limit: int) -> bool: ...

@@ -57,7 +57,7 @@ class OldMessage(NamedTuple):
     crc_valid: bool
 
 
-Found = RecordBatch | Damage | OldMessage
+type Found = RecordBatch | Damage | OldMessage
 
 
 def walk(records: Readable, start: int = 0) -> Iterator[tuple[int, Found]]:
@@ -98,7 +98,7 @@ def small_batches(records: Readable, position: int) -> Iterator[tuple[int, Recor
                 position = start + batch.position
                 yield position, batch
                 position += batch.size_in_bytes
-        except (CorruptRecordError, UnsupportedForMessageFormatError):
+        except CorruptRecordError, UnsupportedForMessageFormatError:
             return
         if position == start:
             return
@@ -197,7 +197,7 @@ def find_batch(records: Readable, position: int, offsets: range = range(LONG_MAX
     return -1
 
 
-def feed_sound_batches(records: Readable, check: "BatchCheck", end: int) -> int:
+def feed_sound_batches(records: Readable, check: BatchCheck, end: int) -> int:
     """Feeds the batches before position `end`, up to the first that is incomplete or has a wrong CRC. Returns their
     size."""
     position = 0

@@ -32,7 +32,7 @@ class ScanResult:
         self,
         damaged_ranges: Iterable[DamagedRange] = (),
         *,
-        doubtful_runs: Iterable["Stretch"] = (),
+        doubtful_runs: Iterable[Stretch] = (),
         missing_end: DamagedRange | None = None,
         index_faults: dict[str, str] | None = None,
         has_incomplete_index: bool = False,
@@ -62,7 +62,7 @@ class ScanResult:
         return bool(self.index_faults) or self.has_incomplete_index
 
 
-def range_of(stretch: "Stretch") -> DamagedRange:
+def range_of(stretch: Stretch) -> DamagedRange:
     return DamagedRange(stretch.position, stretch.end, stretch.first_offset, stretch.end_offset)
 
 
@@ -123,7 +123,7 @@ class SegmentHealth:
         # Rises with each scan and each repair. A scan that has begun at another version is void.
         self.version = 0
 
-    def copy(self) -> "SegmentHealth":
+    def copy(self) -> SegmentHealth:
         other = SegmentHealth()
         for name in self.__slots__:
             setattr(other, name, getattr(self, name))

@@ -21,7 +21,7 @@ from kstore.log.storage.directory import LOG_SUFFIX
 from kstore.log.storage.files import OffsetIndexFile, RecordsFile, TimeIndexFile
 from kstore.log.storage.log_dir import LogDir
 
-Warmup = Callable[[], object]
+type Warmup = Callable[[], object]
 
 
 def warm_page_cache(warmup: Warmup | None) -> None:

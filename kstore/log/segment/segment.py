@@ -9,6 +9,7 @@ Its offsets lie between `base_offset` and `base_offset` + 2^31 - 1, because inde
 import logging
 from contextlib import suppress
 from functools import partial
+from typing import override
 
 from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
@@ -56,7 +57,7 @@ class Segment(SegmentFiles):
         now_ms: int,
         preallocate: int = 0,
         suffix: str = "",
-    ) -> "Segment":
+    ) -> Segment:
         """Creates an empty segment with its files. Raises OSError, and then leaves no files."""
         segment = cls(
             directory,
@@ -89,6 +90,7 @@ class Segment(SegmentFiles):
         self._index_full = self.offset_index.is_full or self.time_index.is_full
         self._set_roll_times(self.first_batch_timestamp())
 
+    @override
     def _set_roll_times(self, first_timestamp: int) -> None:
         """Computes when the segment must roll. `segment.ms` counts from the timestamp of the first batch, or from the
         creation of the segment if that batch has none. An empty segment has no time limit.

@@ -12,6 +12,7 @@ With `wait=False` a call does not wait for the disk. It raises NotCachedError in
 import logging
 from collections.abc import Iterator
 from contextlib import suppress
+from typing import override
 
 from kstore._native.log.segment import SegmentCore
 from kstore._native.storage.index import OffsetIndex, TimeIndex
@@ -249,6 +250,7 @@ class SegmentFiles(SegmentCore):
         self.max_timestamp, self.is_time_confirmed = NO_TIMESTAMP, None
         self.max_timestamp_offset = self.base_offset
 
+    @override
     def _on_index_error(self, last_offset: int, error: Exception) -> None:
         _rarely.log(
             "entry",
@@ -291,7 +293,7 @@ class SegmentFiles(SegmentCore):
         """The open indexes, without those that a test keeps in memory."""
         return [each for each in (self._offset_index, self._time_index) if isinstance(each, OffsetIndex | TimeIndex)]
 
-    def copy_indexes_of(self, other: "SegmentFiles") -> None:
+    def copy_indexes_of(self, other: SegmentFiles) -> None:
         """Lets a read-only copy of a segment find the index entries that are only in memory."""
         if isinstance(other._offset_index, OffsetIndex) and isinstance(other._time_index, TimeIndex):
             self._offset_index, self._time_index = other._offset_index.copy(), other._time_index.copy()

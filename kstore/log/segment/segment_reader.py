@@ -220,7 +220,7 @@ def _is_time_confirmed(segment: SegmentFiles, wait: bool) -> bool:
         _check_end(segment, position, wait)
         is_largest = segment._latest(latest, position, segment.size, wait=wait) == latest
         return is_largest and is_time_of(segment, segment.max_timestamp_offset, segment.max_timestamp, wait)
-    except (CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError, ValueError):
+    except CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError, ValueError:
         return False
 
 
@@ -236,7 +236,7 @@ def find_offset_by_timestamp(
             return _found(
                 segment.records.search_for_timestamp(timestamp, position, start_offset, wait=wait, entry=entry)
             )
-    except (CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError, ValueError):
+    except CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError, ValueError:
         pass  # The careful search finds out whether the log or an index is damaged.
     return _search_carefully(segment, timestamp, start_offset, wait)
 

@@ -79,7 +79,7 @@ class TransactionIndex:
         # True from `begin_again` until a flush has replaced the file.
         self._is_outdated = False
 
-    def copy(self) -> "TransactionIndex":
+    def copy(self) -> TransactionIndex:
         """A copy for another thread, without later entries."""
         copy = TransactionIndex(self._directory, self.name, self.base_offset, exists=True)
         if self._entries is not None:

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 FREE_DEBT_BYTES = 256 * 1024
 
-Resume = Callable[[], object]
+type Resume = Callable[[], object]
 
 
 class HeldWriter(NamedTuple):

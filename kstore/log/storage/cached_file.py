@@ -4,13 +4,10 @@ import os
 import time
 from collections.abc import Callable, Mapping
 from functools import lru_cache
-from typing import Generic, TypeVar
 
 from kstore.log.storage.checkpoint_file import CorruptCheckpointError, read_offsets
 from kstore.log.storage.directory import parse_partition_dir_name
 from kstore.model import TopicPartition
-
-Content = TypeVar("Content")
 
 # The times of files advance in steps. Content is kept only if its last change is older than a step, because a second
 # change in the same step would not show. File systems without fractions of a second have steps of up to two seconds.
@@ -31,7 +28,7 @@ def is_settled(changed_ns: int) -> bool:
     return time.time_ns() - changed_ns > (STEP_NS if changed_ns % 1_000_000_000 else COARSE_STEP_NS)
 
 
-class CachedFile(Generic[Content]):
+class CachedFile[Content]:
     """Threads may share it."""
 
     def __init__(self, path: str, load: Callable[[], Content], if_missing: Content | None = None) -> None:

@@ -26,7 +26,7 @@ class CleanerNotes(NamedTuple):
     next_horizon: int = LONG_MAX
     revisit_ms: int = -1
 
-    def with_clean_offset(self, offset: int) -> "CleanerNotes":
+    def with_clean_offset(self, offset: int) -> CleanerNotes:
         """Drops the results of the last cleaning, because they belong to another offset."""
         return CleanerNotes(self.deleted_offset, self.deleted_ms, offset)
 

@@ -23,7 +23,7 @@ class Checksum(NamedTuple):
     size: int = 0
     crc: int = 0
 
-    def extended(self, content: bytes) -> "Checksum":
+    def extended(self, content: bytes) -> Checksum:
         return Checksum(self.size + len(content), crc32(content, self.crc))
 
     def fits(self, content: bytes) -> bool:

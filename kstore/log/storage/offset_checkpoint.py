@@ -86,7 +86,7 @@ class OffsetCheckpoint:
     def has_any_entry(self, keys: Sequence[TopicPartition]) -> bool:
         return any(key in each for each in self._contents() for key in keys)
 
-    def begin_replacement(self, offsets: Mapping[TopicPartition, int]) -> "Replacement":
+    def begin_replacement(self, offsets: Mapping[TopicPartition, int]) -> Replacement:
         """A replacement of the file, for another thread. The caller must not change `offsets` afterwards."""
         self.current_round = 0
         contents = self._contents()
@@ -104,11 +104,11 @@ class OffsetCheckpoint:
             self._pending += (replacement,)
         return replacement
 
-    def begin_update(self, offsets: Mapping[TopicPartition, int]) -> "Replacement":
+    def begin_update(self, offsets: Mapping[TopicPartition, int]) -> Replacement:
         """A replacement that changes only these entries."""
         return self.begin_replacement({**self._contents()[-1], **offsets})
 
-    def begin_lowering(self, topic_partition: TopicPartition, offset: int) -> "Replacement | None":
+    def begin_lowering(self, topic_partition: TopicPartition, offset: int) -> Replacement | None:
         """A replacement after which the entry of a partition is not above `offset`. None if that is certain already."""
         contents = self._contents()
         if all(each.get(topic_partition, 0) <= offset for each in contents):

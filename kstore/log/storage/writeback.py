@@ -12,6 +12,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from itertools import pairwise
 from threading import Thread
+from typing import override
 
 from kstore._native.storage.writeback import PIECE_BYTES, WritebackCore
 from kstore.common.isolation import isolated
@@ -66,6 +67,7 @@ class Writeback(WritebackCore):
             return self.writers.release_all()
         return self.writers.release(written=written, room=self.limit_bytes - backlog_bytes)
 
+    @override
     def _start_thread(self) -> bool:
         try:
             Thread(target=self._run, name="writeback", daemon=True).start()
@@ -103,8 +105,10 @@ class Writeback(WritebackCore):
             self._limit_due_s = time.monotonic() + LIMIT_CHECK_S
             self.limit_bytes = max(MIN_BACKLOG_BYTES, int(BACKLOG_PART * self._dirty_bytes()))
 
+    @override
     def _on_lost_page(self, error: OSError) -> None:
         self._on_error("writing back records", error)
 
+    @override
     def _on_missing_call(self, error: OSError) -> None:
         logger.info("the kernel alone writes back records: sync_file_range of %s: %s", error.filename, error.strerror)

@@ -12,7 +12,7 @@ from kstore.errors import BackupError, KstoreError
 from kstore.operations.backups.building import BackupResult, OnProgress
 from kstore.operations.backups.mirror import mirror
 
-Path = str | os.PathLike[str]
+type Path = str | os.PathLike[str]
 """The path of a directory, as a str or a path object."""
 
 

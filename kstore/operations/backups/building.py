@@ -30,7 +30,7 @@ from kstore.operations.backups.target import Target, link_or_copy
 # The source keeps 1 % of its disk, at most so much.
 SPARE_BYTES = 256 << 20
 
-OnProgress = Callable[[int, int], object]
+type OnProgress = Callable[[int, int], object]
 """A function that `backup` calls with the number of bytes copied so far, and the total number to copy."""
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Container, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from io import FileIO
 from time import monotonic, sleep
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 from zlib import crc32
 
 from kstore._native.storage.file_records import FileRecords
@@ -14,8 +14,6 @@ from kstore.errors import BackupError
 from kstore.log.storage.cached_file import is_settled
 from kstore.log.storage.directory import DELETED_SUFFIX, LOG_SUFFIX, SWAP_SUFFIX, offset_of
 from kstore.log.stored_end import find_end, writer_of
-
-Result = TypeVar("Result")
 
 PATIENCE_S = 30.0
 PAUSE_S, LONGEST_PAUSE_S = 0.01, 0.2
@@ -30,7 +28,7 @@ class ChangedError(BackupError):
         self.patience_s = patience_s
 
 
-def until_unchanged(attempt: Callable[[], Result]) -> Result:
+def until_unchanged[Result](attempt: Callable[[], Result]) -> Result:
     """Repeats an attempt that a change of the source has ended. Raises its BackupError when the patience ends."""
     # Errors of one patience share a deadline, so that a passing change does not use up the second look at damage.
     deadlines: dict[float, float] = {}

@@ -89,7 +89,7 @@ class Target:
             return None
         try:
             manifest = Manifest(**json.loads(Path(self.path, BACKUP_FILE).read_bytes()))
-        except (FileNotFoundError, ValueError, TypeError):
+        except FileNotFoundError, ValueError, TypeError:
             raise BackupError(
                 f"{self.path} contains other files and is not a backup: name a new or empty directory"
             ) from None

@@ -4,7 +4,7 @@ import threading
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future, wait
 from time import monotonic
-from typing import Any, TypeVar
+from typing import Any
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
 from confluent_kafka.admin import AdminClient
@@ -12,8 +12,7 @@ from confluent_kafka.admin import AdminClient
 from kstore.errors import ConfigError, ForwardError
 
 # A value is text, a number or a callback.
-ClientConfig = Mapping[str, Any]
-Result = TypeVar("Result")
+type ClientConfig = Mapping[str, Any]
 
 # A call of librdkafka ignores signals, so each one waits only for this time.
 STEP_S = 0.5
@@ -116,7 +115,7 @@ class Clients:
         }
         return self._create(Consumer, config)
 
-    def _create(self, kind: Callable[[dict[str, Any]], Result], config: ClientConfig) -> Result:
+    def _create[Result](self, kind: Callable[[dict[str, Any]], Result], config: ClientConfig) -> Result:
         errors = self._errors
 
         def on_error(error: KafkaError) -> None:
@@ -148,14 +147,14 @@ class Clients:
             producer.poll(0)
             self.check()
 
-    def error_of(self, admin: AdminClient, future: "Future[Result]") -> KafkaError | None:
+    def error_of[Result](self, admin: AdminClient, future: Future[Result]) -> KafkaError | None:
         """Waits for a call of the admin client."""
         while not wait([future], STEP_S).done:
             admin.poll(0)
             self.check()
         return next(iter(getattr(future.exception(), "args", ())), None)
 
-    def ask(self, call: Callable[..., Result], *arguments: object) -> Result:
+    def ask[Result](self, call: Callable[..., Result], *arguments: object) -> Result:
         self.check()
         try:
             return call(*arguments, timeout=min(REQUEST_S, self._timeout_s))

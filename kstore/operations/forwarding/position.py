@@ -39,7 +39,7 @@ class Position(NamedTuple):
     topic_id: str = ""
     keyless_partition: int = -1
 
-    def moved(self, place: Place, landmarks: Iterable[Landmark]) -> "Position":
+    def moved(self, place: Place, landmarks: Iterable[Landmark]) -> Position:
         new = {each.partition: each for each in landmarks}
         kept = [each for each in self.landmarks if each.partition not in new]
         return self._replace(place=place, landmarks=(*kept, *new.values())[-MAX_LANDMARKS:])
@@ -56,5 +56,5 @@ def parse_position(content: bytes) -> Position:
             raise ValueError(f"it has version {fields['version']!r}, and this kstore reads version {VERSION}")
         found = Position(*(fields[name] for name in Position._fields))
         return found._replace(place=Place(*found.place), landmarks=tuple(Landmark(*each) for each in found.landmarks))
-    except (KeyError, TypeError, json.JSONDecodeError):
+    except KeyError, TypeError, json.JSONDecodeError:
         raise ValueError(f"it is {content[:80]!r}") from None

@@ -94,7 +94,7 @@ class DirectoriesCheck:
             situation = _situation_of(label, writer, is_compacted(self.image, partition.topic))
             try:
                 check = check_partition(label, label, self._findings, self._progress, situation)
-            except (FileNotFoundError, NotADirectoryError):
+            except FileNotFoundError, NotADirectoryError:
                 if not is_live:
                     raise
                 continue  # the topic was deleted in the meantime
@@ -246,7 +246,7 @@ class DirectoriesCheck:
             self._findings.note(os.path.join(path, name), "unknown", text)
 
 
-def report_journal(root: str, shortfall: "Shortfall | None", findings: Findings) -> None:
+def report_journal(root: str, shortfall: Shortfall | None, findings: Findings) -> None:
     if shortfall is not None:
         report = findings.note if shortfall.is_harmless else findings.damaged
         report(os.path.join(root, JOURNAL_DIR), "journal", shortfall.reason.removeprefix(f"{root}: "))

@@ -8,7 +8,6 @@ import time
 from collections.abc import Callable
 from functools import partial
 from itertools import pairwise, zip_longest
-from typing import TypeVar
 
 from kstore._native.log.producers import ProducerEntry
 from kstore.errors import CorruptRecordError
@@ -48,8 +47,6 @@ from kstore.operations.verifying.files import (
 from kstore.operations.verifying.findings import CHANGED, BufferedFindings, Finding, Findings
 from kstore.operations.verifying.progress import Progress
 from kstore.operations.verifying.segment_check import LogCheck, SegmentCheck, Situation
-
-T = TypeVar("T")
 
 # Maximum number of attempts if a running broker replaces files during the check.
 ATTEMPTS = 6
@@ -233,7 +230,7 @@ class PartitionCheck:
         else:
             self._read_snapshot(file)
 
-    def _read_when_complete(self, read: Callable[[], T]) -> T:
+    def _read_when_complete[T](self, read: Callable[[], T]) -> T:
         """Returns the result of `read`. A running broker gets a second to complete a file that it is writing."""
         deadline = time.monotonic() + SETTLE_SECONDS
         while True:

@@ -13,7 +13,7 @@ def schema(api_key: int) -> tuple[type[Message], type[Message]]:
     """The request and response classes of an API. Raises KeyError for one that has no table."""
     try:
         module = import_module(_module_name(Api(api_key)))
-    except (ValueError, ModuleNotFoundError):
+    except ValueError, ModuleNotFoundError:
         raise KeyError(api_key) from None
     name = api_name(api_key)
     return getattr(module, f"{name}Request"), getattr(module, f"{name}Response")

@@ -7,7 +7,7 @@ fields (ConsumerProtocol.java, KIP-429, KIP-792, KIP-881).
 """
 
 from kstore.errors import InvalidRequestError
-from kstore.protocol.schema import Message, MessageKind
+from kstore.protocol.schema import Message
 
 
 class ConsumerProtocolSubscription(Message, versions="0-3", flexible="none"):
@@ -31,7 +31,7 @@ class ConsumerProtocolAssignment(Message, versions="0-3", flexible="none"):
     """
 
 
-def decode_versioned(message: type[MessageKind], data: bytes) -> tuple[MessageKind, int]:
+def decode_versioned[MessageKind: Message](message: type[MessageKind], data: bytes) -> tuple[MessageKind, int]:
     """A subscription or an assignment, and the version in which it was read. Raises InvalidRequestError."""
     if len(data) < 2:
         raise InvalidRequestError(f"{message.__name__}: {len(data)} bytes hold no version")

@@ -33,4 +33,4 @@ class UnsignedRules:
     required_scopes: frozenset[str]
 
 
-TokenRules = SignedRules | UnsignedRules
+type TokenRules = SignedRules | UnsignedRules

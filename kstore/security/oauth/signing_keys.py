@@ -18,7 +18,7 @@ PUBLIC_FIELDS = ("kty", "n", "e", "crv", "x", "y")
 COORDINATE_BYTES = {"P-256": 32, "P-384": 48, "P-521": 66}
 MIN_RSA_BITS = 2048
 
-PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey | ed448.Ed448PublicKey
+type PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey | ed448.Ed448PublicKey
 
 
 class SigningKey(NamedTuple):
@@ -36,7 +36,7 @@ def parse_key_set(document: bytes) -> KeySet:
     """Leaves out keys that are weak, damaged or for another use, as RFC 7517 asks. Raises ValueError."""
     try:
         content = json.loads(document)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise ValueError("the content is not JSON") from None
     match content:
         case {"keys": list(entries)}:

@@ -22,7 +22,7 @@ MAX_TIME_S = 2**63 // 1000
 BLANKS = "".join(map(chr, range(33)))
 NOT_IN_NAMES = re.compile(r"[\x00-\x1f\ud800-\udfff]")
 
-Claims = Mapping[str, object]
+type Claims = Mapping[str, object]
 
 
 class _Parts(NamedTuple):

@@ -13,7 +13,7 @@ from kstore.errors import KafkaError
 from kstore.security.scram_credential import ScramCredential
 
 # The patterns whose ACLs could not be changed.
-Failures = Mapping[Pattern, KafkaError]
+type Failures = Mapping[Pattern, KafkaError]
 
 
 class AclRegistry(Protocol):

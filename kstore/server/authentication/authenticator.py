@@ -36,7 +36,7 @@ from kstore.server.connections.tls_stream import TlsStream
 LOGIN_MEMORY_BYTES = 16 * 1024 * 1024
 TLS = "TLS"
 
-Peer = tuple[str, int]
+type Peer = tuple[str, int]
 
 
 class Network(Protocol):

@@ -45,7 +45,7 @@ class ListenerTls:
             f"; this listener's certificate {each.subject!r} has expired" for each in found if each.expiry_ms <= now_ms
         )
 
-    def check_accepts(self, client: "ListenerTls", description: str) -> None:
+    def check_accepts(self, client: ListenerTls, description: str) -> None:
         """Raises ConfigError if a broker with the stores of `client` cannot connect to this listener."""
         try:
             check_handshake(client.config, self.context)
@@ -60,7 +60,7 @@ class ListenerTls:
             return False
         return True
 
-    def check_replaces(self, earlier: "ListenerTls") -> None:
+    def check_replaces(self, earlier: ListenerTls) -> None:
         """Raises ConfigError if clients or ACLs may depend on a name that the new certificate lacks."""
         old, new = earlier.key_store.chain[0], self.key_store.chain[0]
         if new.subject.lower() != old.subject.lower():

@@ -15,7 +15,7 @@ CONTENDED_TIMEOUT_MS = 3000
 
 
 class Place:
-    def __init__(self, places: "Places") -> None:
+    def __init__(self, places: Places) -> None:
         # Ends the handshake or login, which then releases the place.
         self.evict: Callable[[], None] = lambda: None
         self.granted = asyncio.Event()

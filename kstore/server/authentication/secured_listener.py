@@ -41,7 +41,7 @@ MAX_RECEIVE = "sasl.server.max.receive.size"
 MAX_LIFETIME_MS = 100 * 365 * 24 * 60 * 60 * 1000
 
 # Returns the first of two sections that the JAAS file has.
-ReadSection = Callable[[str, str], list[LoginModule] | None]
+type ReadSection = Callable[[str, str], list[LoginModule] | None]
 
 
 @dataclass(frozen=True)
@@ -105,7 +105,7 @@ class SecuredListener:
             limits_ms.append(max(1, expiry_ms - now_ms))
         return min(*limits_ms, MAX_LIFETIME_MS) if limits_ms else 0
 
-    def check_replaces(self, earlier: "SecuredListener") -> None:
+    def check_replaces(self, earlier: SecuredListener) -> None:
         """Raises ConfigError if the change would cut off clients, or brokers that still have the earlier stores."""
         if self.token_rules != earlier.token_rules:
             raise ConfigError(f"the settings of {OAUTHBEARER} change only with a restart; put them into the file")

@@ -96,7 +96,7 @@ class SecuredListeners:
             raise ConfigError(f"listener {name}: {error}{hint}") from None
         return listener
 
-    def _new_tokens(self, listener: SecuredListener) -> "ListenerTokens":
+    def _new_tokens(self, listener: SecuredListener) -> ListenerTokens:
         from kstore.server.authentication.listener_tokens import ListenerTokens
 
         assert listener.token_rules is not None

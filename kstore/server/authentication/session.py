@@ -10,7 +10,7 @@ Always true:
 
 from collections.abc import Callable
 from functools import partial
-from typing import Protocol
+from typing import Protocol, override
 
 from kstore.client.login import MIN_RENEWAL_INTERVAL_MS
 from kstore.errors import SaslAuthenticationError
@@ -47,6 +47,7 @@ class SaslSession(SessionCore):
         self._request: Request | None = None
         self._deadline_ms = UNLIMITED
 
+    @override
     def intercept(self, request: Request) -> object:
         connection, monotonic_ms = request.connection, self._clock.monotonic_ms()
         is_handshake = request.api_key == Api.SASL_HANDSHAKE and request.api_version > 0

@@ -23,7 +23,7 @@ def choose_backend(
     context: Context,
     *,
     boot_id: str | None,
-    zookeeper: "KazooClient | None",
+    zookeeper: KazooClient | None,
     has_all_log_dirs: bool,
     on_failure: Callable[[str], None],
 ) -> MetadataBackend:

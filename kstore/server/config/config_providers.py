@@ -20,7 +20,7 @@ CLASSES = "org.apache.kafka.common.config.provider."
 REFERENCE = re.compile(r"\$\{([^}]*?):(?:([^}]*?):)?([^}]*?)\}")
 
 # Gives the value for a path ("" where none is written) and a key. Raises ConfigError.
-Provider = Callable[[str, str], str]
+type Provider = Callable[[str, str], str]
 
 
 def resolved(properties: Sequence[Property], environment: Mapping[str, str]) -> list[Property]:

@@ -52,7 +52,7 @@ class ConfigEntry(NamedTuple):
     def is_default(self) -> bool:
         return self.source == DEFAULT_CONFIG
 
-    def with_default(self, value: str) -> "ConfigEntry":
+    def with_default(self, value: str) -> ConfigEntry:
         """The entry if a built-in value takes the place of those in its synonyms."""
         if value == self.value:
             return self

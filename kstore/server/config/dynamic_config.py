@@ -261,7 +261,7 @@ def _check_stored_listeners(stored: Mapping[str, str], config: ServerConfig) -> 
         protocols = {
             each.listener: parse_protocol_map(protocol_map)[each.listener] for each in parse_endpoints(listeners)
         }
-    except (InvalidConfigError, KeyError):
+    except InvalidConfigError, KeyError:
         return  # Kafka ignores them too
     if set(protocols.values()) != {"PLAINTEXT"} and not config.protocols.items() <= protocols.items():
         raise ConfigError(

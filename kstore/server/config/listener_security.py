@@ -60,7 +60,7 @@ PROTECTIONS = {
 }
 
 # A callback that gets a key and the description of its error.
-Fault = Callable[[str, str], None]
+type Fault = Callable[[str, str], None]
 
 
 class UnusedKey(NamedTuple):

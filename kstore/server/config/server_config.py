@@ -10,7 +10,7 @@ import os
 import socket
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.cluster.zk.security import NO_SECURITY, Security
 from kstore.common.config_def import ConfigKey, ConfigValue, KeyValue
@@ -80,8 +80,6 @@ MIB = 1024 * 1024
 PORT_ARGUMENT = "--port"
 IPV4_LOOPBACK = "127.0.0.1"
 
-Parsed = TypeVar("Parsed")
-
 
 class ServerConfig:
     """The effective configuration. `notes` and `warnings` are logged once at the start."""
@@ -109,7 +107,6 @@ class ServerConfig:
     zookeeper_security: Security
     authorizer: AuthorizerConfig | None
     controllers: Controllers | None  # set for a broker under KRaft controllers
-    remote_store: "RemoteStoreConfig | None"  # set if tiered storage is on
     has_consumer_protocol: bool  # KIP-848
     assignors: tuple[str, ...]  # of that protocol; the first one is the default
     notes: list[str]
@@ -273,7 +270,7 @@ class ServerConfig:
             raise ConfigError("\n".join(self._faults))
 
     @classmethod
-    def from_file(cls, path: str, overrides: Sequence[str] = (), *, port: int | None = None) -> "ServerConfig":
+    def from_file(cls, path: str, overrides: Sequence[str] = (), *, port: int | None = None) -> ServerConfig:
         """The configuration in the file at `path`, changed by `key=value` overrides and `--port`.
 
         Raises ConfigError.
@@ -295,7 +292,7 @@ class ServerConfig:
     @classmethod
     def from_arguments(
         cls, data_dir: str, port: int, overrides: Sequence[str] = (), *, host: str = IPV4_LOOPBACK
-    ) -> "ServerConfig":
+    ) -> ServerConfig:
         """The configuration of a single broker in `data_dir`, without a file.
 
         ONE_BROKER_DEFAULTS replace Kafka's defaults.
@@ -307,16 +304,16 @@ class ServerConfig:
         ]
         return cls(with_providers([*arguments, *parse_overrides(tuple(overrides))]), defaults=ONE_BROKER_DEFAULTS)
 
-    def with_dynamic(self, cluster: Mapping[str, str], broker: Mapping[str, str]) -> "ServerConfig":
+    def with_dynamic(self, cluster: Mapping[str, str], broker: Mapping[str, str]) -> ServerConfig:
         """This configuration under the dynamic values of the cluster and of this broker."""
         return ServerConfig(self.properties, defaults=self.defaults, cluster=cluster, broker=broker)
 
-    def with_strict_limits(self) -> "ServerConfig":
+    def with_strict_limits(self) -> ServerConfig:
         """This configuration with the safe default for segments, even if it has Kafka's defaults otherwise."""
         defaults = {**self.defaults, SEGMENT_LIMITS: ""}
         return ServerConfig(self.properties, defaults=defaults, cluster=self.cluster, broker=self.broker)
 
-    def with_node_id(self, node_id: int) -> "ServerConfig":
+    def with_node_id(self, node_id: int) -> ServerConfig:
         """The configuration with the node id of the log directories, if no other is configured."""
         if self.node_id >= 0:
             return self
@@ -405,7 +402,7 @@ class ServerConfig:
             return ZOOKEEPER
         return KRAFT if self.static.get("process.roles") == "broker" else STANDALONE
 
-    def _parsed(self, name: str, parser: Callable[[str], Parsed]) -> Parsed:
+    def _parsed[Parsed](self, name: str, parser: Callable[[str], Parsed]) -> Parsed:
         try:
             return parser(self.value(name) or "")
         except InvalidConfigError as error:
@@ -634,7 +631,7 @@ class ServerConfig:
             self._fault(self._given_key("retention.ms"), "must be -1 for no limit, or 1 or more, but not 0")
 
     def _set_remote_store(self) -> None:
-        self.remote_store = None
+        self.remote_store: RemoteStoreConfig | None = None  # set if tiered storage is on
         if has_store(self.static):
             from kstore.server.config.remote_store import read_remote_store
 

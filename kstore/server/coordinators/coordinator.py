@@ -9,7 +9,7 @@ import asyncio
 import math
 from collections import deque
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from kstore.common.isolation import isolated
 from kstore.errors import KafkaError, NotCoordinatorError
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from kstore.server.coordinators.shard_runner import ShardRunner
     from kstore.server.core_context import CoreContext
 
-Runner = TypeVar("Runner", bound="ShardRunner[Any]")
 
 # Delay before a partition that could not be read is loaded again.
 RELOAD_S = 10.0
@@ -48,14 +47,14 @@ class Reply(asyncio.Future[Any]):
             self.set_result(result)
 
 
-class Coordinator(Generic[Runner]):
+class Coordinator[Runner: "ShardRunner[Any]"]:
     """Runs a shard for each partition of an internal topic that this broker leads.
 
     `new_runner` gets the partition and the leader epoch.
     """
 
     def __init__(
-        self, context: "CoreContext", topic: InternalTopic, new_runner: Callable[[TopicPartition, int], Runner]
+        self, context: CoreContext, topic: InternalTopic, new_runner: Callable[[TopicPartition, int], Runner]
     ) -> None:
         self.topic = topic
         self._context = context

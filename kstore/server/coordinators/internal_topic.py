@@ -25,13 +25,13 @@ RETRY_S = 1.0
 
 class InternalTopic(NamedTuple):
     name: str
-    partition_count: "Callable[[ServerConfig], int]"
-    replication_factor: "Callable[[ServerConfig], int]"
+    partition_count: Callable[[ServerConfig], int]
+    replication_factor: Callable[[ServerConfig], int]
     replication_factor_key: str
-    configs: "Callable[[ServerConfig], Mapping[str, str]]"
+    configs: Callable[[ServerConfig], Mapping[str, str]]
 
 
-def missing_brokers_text(context: "CoreContext", topic: InternalTopic) -> str | None:
+def missing_brokers_text(context: CoreContext, topic: InternalTopic) -> str | None:
     """Says that too few brokers are running to create the topic. None if there are enough, or if it exists."""
     brokers, factor = len(context.backend.live_brokers), _replication_factor(context, topic)
     if brokers >= factor or topic.name in context.topics.image.topics:
@@ -39,7 +39,7 @@ def missing_brokers_text(context: "CoreContext", topic: InternalTopic) -> str | 
     return f"{topic.replication_factor_key} is {factor}, but the number of running brokers is {brokers}"
 
 
-async def create_internal_topic(context: "CoreContext", topic: InternalTopic, is_stopping: Callable[[], bool]) -> None:
+async def create_internal_topic(context: CoreContext, topic: InternalTopic, is_stopping: Callable[[], bool]) -> None:
     """Creates the topic if it does not exist, and waits until this broker knows it. Raises KafkaError.
 
     The controller responds before its metadata arrives, above all if another broker has asked first. librdkafka hangs
@@ -58,7 +58,7 @@ async def create_internal_topic(context: "CoreContext", topic: InternalTopic, is
         await sleep(POLL_S)
 
 
-async def _request_creation(context: "CoreContext", topic: InternalTopic, size: TopicSize) -> None:
+async def _request_creation(context: CoreContext, topic: InternalTopic, size: TopicSize) -> None:
     try:
         await create_topic(context, topic.name, size, dict(topic.configs(context.config)))
     except InvalidReplicationFactorError as error:
@@ -66,7 +66,7 @@ async def _request_creation(context: "CoreContext", topic: InternalTopic, size: 
         raise
 
 
-async def create_topic(context: "CoreContext", name: str, size: TopicSize, configs: dict[str, str]) -> None:
+async def create_topic(context: CoreContext, name: str, size: TopicSize, configs: dict[str, str]) -> None:
     """Creates a topic for the broker's own use, if it does not exist. Raises KafkaError."""
 
     def decide(image: ClusterImage) -> list[Message]:
@@ -84,7 +84,7 @@ async def create_topic(context: "CoreContext", name: str, size: TopicSize, confi
         log.info("another broker has created the topic: %s", error)
 
 
-def _replication_factor(context: "CoreContext", topic: InternalTopic) -> int:
+def _replication_factor(context: CoreContext, topic: InternalTopic) -> int:
     """On a single broker, Kafka's default of 3 would prevent the topic, so a smaller factor is used unless the key is
     set. A cluster waits until it has enough brokers (KIP-115), because a topic created by the first one alone would
     keep one replica."""

@@ -12,7 +12,7 @@ from asyncio.tasks import sleep
 from collections import deque
 from collections.abc import Callable, Sequence
 from itertools import chain
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, override
 
 from kstore.common.isolation import isolated
 from kstore.coordinator.writes import Ticket, Write
@@ -34,8 +34,6 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 METADATA_CHECK_S = 0.01
-
-Value = TypeVar("Value")
 
 
 class Decision(Protocol):
@@ -64,9 +62,6 @@ class Shard(Protocol):
     def tick(self, monotonic_ms: int) -> Decision: ...
 
 
-ShardType = TypeVar("ShardType", bound=Shard)
-
-
 class LogSettings(NamedTuple):
     """How the records of a shard are read and written."""
 
@@ -76,10 +71,10 @@ class LogSettings(NamedTuple):
     compression: int
 
 
-class ShardRunner(ShardRunnerCore, Generic[ShardType]):
+class ShardRunner[ShardType: Shard](ShardRunnerCore):
     def __init__(
         self,
-        context: "CoreContext",
+        context: CoreContext,
         topic_partition: TopicPartition,
         shard: ShardType,
         settings: Callable[[], LogSettings],
@@ -148,7 +143,7 @@ class ShardRunner(ShardRunnerCore, Generic[ShardType]):
         self._set_clock()
         self._apply(self.shard.finish_loading(self._monotonic_ms()))
 
-    def replace(self, failed: "ShardRunner[ShardType]") -> None:
+    def replace(self, failed: ShardRunner[ShardType]) -> None:
         """Takes over from a runner whose load has failed."""
 
     def unload(self) -> None:
@@ -169,19 +164,21 @@ class ShardRunner(ShardRunnerCore, Generic[ShardType]):
 
     # --- deciding ---
 
-    def ask(self, call: Callable[[ShardType, int], Value]) -> Value:
+    def ask[Value](self, call: Callable[[ShardType, int], Value]) -> Value:
         """Runs `call` on the shard and returns its result. Raises KafkaError."""
         try:
             return call(self.shard, self._monotonic_ms())
         finally:
             self._set_timer()
 
+    @override
     def write_markers(self, markers: Sequence[Any]) -> None:
         """Only the decisions of a transaction shard have `markers`, so only its runner implements this."""
         raise NotImplementedError
 
     # --- writing ---
 
+    @override
     def _transaction_of(self, write: Write) -> object:
         """A value that changes when a transaction of the write's producer begins or ends in this log."""
         producer = write.producer if write.marker is None else write.marker.producer
@@ -190,6 +187,7 @@ class ShardRunner(ShardRunnerCore, Generic[ShardType]):
         entry = partition.log.producer_state.producers.get(producer.id)
         return None if entry is None else (entry.last_marker_offset, entry.current_txn_first_offset)
 
+    @override
     def _check(self, write: Write, transaction: object) -> None:
         """The write was verified before it waited for the disk. Its retry is verified again."""
         write.check()
@@ -198,6 +196,7 @@ class ShardRunner(ShardRunnerCore, Generic[ShardType]):
                 f"{self.topic_partition}: a transaction changed during a wait for the disk"
             )
 
+    @override
     def _share(self, write: Write) -> bool:
         """Adds the write to the shared batch. False if it has to be appended on its own."""
         monotonic_ms = self._monotonic_ms()
@@ -211,6 +210,7 @@ class ShardRunner(ShardRunnerCore, Generic[ShardType]):
         self._shared = shared if shared.add(write) else None
         return self._shared is not None
 
+    @override
     def _append_shared(self) -> None:
         shared, self._shared = self._shared, None
         if shared is None:
@@ -225,6 +225,7 @@ class ShardRunner(ShardRunnerCore, Generic[ShardType]):
         batch = self._batch(shared.writes[0].producer, records, settings.compression)
         append.start(self.topic_partition, batch, leader_epoch=self.leader_epoch)
 
+    @override
     def _on_failed_write(self, write: Write, error: KafkaError, monotonic_ms: int) -> Decision:
         what = f"{len(write.records)} records were" if write.marker is None else "a marker was"
         log.warning("%s: %s not written: %s", self.topic_partition, what, error)
@@ -235,6 +236,7 @@ class ShardRunner(ShardRunnerCore, Generic[ShardType]):
     def _monotonic_ms(self) -> int:
         return self._context.clock.monotonic_ms()
 
+    @override
     def _restart_timer(self, deadline_ms: int) -> None:
         if self._timer is not None:
             self._timer.cancel()

@@ -54,7 +54,7 @@ async def sound_reads(
             on_lost()
             offset = error.damaged.end_offset
             continue
-        except (AwaitsRepairError, CorruptRecordError):
+        except AwaitsRepairError, CorruptRecordError:
             next_offset = offset
         if next_offset != offset:
             yield batches

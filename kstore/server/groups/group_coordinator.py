@@ -1,7 +1,7 @@
 """Group coordinator (GroupCoordinator.scala, GroupMetadataManager.scala)."""
 
 from collections.abc import Callable, Collection, Iterator
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from kstore.errors import KafkaError
 from kstore.errors.frames import drop_frames
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from kstore.server.groups.group_metadata import GroupMetadata
     from kstore.server.groups.group_runner import GroupRunner
 
-Value = TypeVar("Value")
 
 TOPIC = InternalTopic(
     GROUPS_TOPIC,
@@ -36,10 +35,10 @@ TOPIC = InternalTopic(
 
 
 class GroupCoordinator(Coordinator["GroupRunner"]):
-    def __init__(self, context: "CoreContext") -> None:
+    def __init__(self, context: CoreContext) -> None:
         self._metadata: GroupMetadata | None = None
 
-        def new_runner(topic_partition: TopicPartition, leader_epoch: int) -> "GroupRunner":
+        def new_runner(topic_partition: TopicPartition, leader_epoch: int) -> GroupRunner:
             # Most brokers start without a group. The modules for groups are imported with the first one.
             from kstore.server.groups.group_metadata import GroupMetadata
             from kstore.server.groups.group_runner import GroupRunner
@@ -54,11 +53,11 @@ class GroupCoordinator(Coordinator["GroupRunner"]):
         super().on_resigned(index)
         self.known_heartbeats.clear()
 
-    def ask(self, group_id: str, call: "Callable[[GroupShard, int], Value]") -> Value:
+    def ask[Value](self, group_id: str, call: Callable[[GroupShard, int], Value]) -> Value:
         """Returns what `call` returns for the group's shard. Raises KafkaError."""
         return self.runner_for(group_id).ask(call)
 
-    def topics(self) -> "Topics":
+    def topics(self) -> Topics:
         """The topics as the groups see them. Only a broker that has loaded a shard may ask."""
         assert self._metadata is not None
         return self._metadata.topics()
@@ -67,7 +66,7 @@ class GroupCoordinator(Coordinator["GroupRunner"]):
         runner = self._runners.get(self.partition_for(group_id))
         return runner is not None and runner.shard.state.is_share_group(group_id)
 
-    def end_transaction(self, index: int, marker: "Marker", pending: Completable) -> None:
+    def end_transaction(self, index: int, marker: Marker, pending: Completable) -> None:
         """Writes the marker to a partition of the topic, and commits or drops the offsets of the transaction."""
         try:
             runner = self.runner_at(index)
@@ -76,7 +75,7 @@ class GroupCoordinator(Coordinator["GroupRunner"]):
             return
         runner.decide(lambda shard, monotonic_ms: shard.end_transaction(pending, marker, monotonic_ms))
 
-    def listed(self, states: Collection[str], types: Collection[str]) -> "Iterator[list[ListedGroup] | KafkaError]":
+    def listed(self, states: Collection[str], types: Collection[str]) -> Iterator[list[ListedGroup] | KafkaError]:
         """The groups of each shard, or the error of one that is not loaded. The filters ignore case."""
         states, types = set(map(str.lower, states)), set(map(str.lower, types))
         for runner in list(self._runners.values()):
@@ -85,7 +84,7 @@ class GroupCoordinator(Coordinator["GroupRunner"]):
             except KafkaError as error:
                 yield drop_frames(error)
 
-    def by_shard(self, group_ids: Collection[str]) -> "dict[int, list[str]]":
+    def by_shard(self, group_ids: Collection[str]) -> dict[int, list[str]]:
         """Groups the ids by their partition of the offsets topic."""
         shards: dict[int, list[str]] = {}
         for group_id in dict.fromkeys(group_ids):

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 class GroupMetadata(Metadata):
     """One for all shards of a broker."""
 
-    def __init__(self, context: "CoreContext") -> None:
+    def __init__(self, context: CoreContext) -> None:
         self._context = context
         self._source: Mapping[str, TopicImage] = {}
         self._topics = NO_TOPICS

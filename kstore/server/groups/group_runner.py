@@ -28,7 +28,7 @@ MINUTE_MS = 60 * 1000
 DELETION_RETRY_S = 5.0
 
 
-def group_config(config: "ServerConfig") -> GroupConfig:
+def group_config(config: ServerConfig) -> GroupConfig:
     policy = config.group_consumer_migration_policy.lower()
     return GroupConfig(
         min_session_timeout_ms=config.group_min_session_timeout_ms,
@@ -50,7 +50,7 @@ def group_config(config: "ServerConfig") -> GroupConfig:
 
 class GroupRunner(ShardRunner[GroupShard]):
     def __init__(
-        self, context: "CoreContext", topic_partition: TopicPartition, leader_epoch: int, metadata: Metadata
+        self, context: CoreContext, topic_partition: TopicPartition, leader_epoch: int, metadata: Metadata
     ) -> None:
         shard = GroupShard(topic_partition.partition, group_config(context.config), metadata)
         super().__init__(context, topic_partition, shard, self._log_settings, leader_epoch=leader_epoch)

@@ -22,8 +22,8 @@ CLEANING_INTERVAL_MS = 60_000
 
 
 class KnownHeartbeat(NamedTuple):
-    shard: "GroupShard"
-    session: "MemberSession"
+    shard: GroupShard
+    session: MemberSession
 
 
 class KnownHeartbeats:
@@ -44,7 +44,7 @@ class KnownHeartbeats:
             and known.shard.renew(known.session, monotonic_ms)
         )
 
-    def add(self, request: Request, shard: "GroupShard", session: "MemberSession", monotonic_ms: int) -> None:
+    def add(self, request: Request, shard: GroupShard, session: MemberSession, monotonic_ms: int) -> None:
         if monotonic_ms >= self._next_cleaning_ms:
             self._known = {key: known for key, known in self._known.items() if known.session.is_current}
             self._next_cleaning_ms = monotonic_ms + CLEANING_INTERVAL_MS

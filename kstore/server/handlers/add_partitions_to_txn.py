@@ -11,6 +11,7 @@ one, before they append a producer's first batch.
 from asyncio.tasks import sleep
 from collections.abc import Sequence
 from functools import cache
+from typing import override
 
 from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.writes import ProducerEpoch
@@ -37,8 +38,8 @@ FENCED_FROM = 2
 TRANSACTIONS_PER_TURN = 100
 
 
-Results = list[AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult]
-Codes = dict[TopicPartition, int]
+type Results = list[AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult]
+type Codes = dict[TopicPartition, int]
 
 
 def handle(context: Context, request: Request) -> object:
@@ -65,6 +66,7 @@ class ProducerAddition(ProducerAdditionCore):
     internal_topics = INTERNAL_TOPICS
     response_program = staticmethod(cache(AddPartitionsToTxnResponse.program))
 
+    @override
     def refuse(self) -> bytes | None:
         if denial := self.context.authorizer.denial(self.request, WRITE_TRANSACTIONAL_ID, self.transactional_id):
             return self.response(denial.code, None)
@@ -78,6 +80,7 @@ class ProducerAddition(ProducerAdditionCore):
         denied = (topics & INTERNAL_TOPICS).union(denials)
         return {key: TopicAuthorizationError.code for key in self.partitions if key.topic in denied} if denied else {}
 
+    @override
     def error_code(self, error: KafkaError) -> int:
         return transaction_error_code(error, self.request.api_version, fenced_from=FENCED_FROM)
 
@@ -88,7 +91,7 @@ class ProducerAddition(ProducerAdditionCore):
 class Addition:
     """One transaction of a request, and the results of its partitions."""
 
-    def __init__(self, additions: "Additions", asked: AddPartitionsToTxnRequest.AddPartitionsToTxnTransaction) -> None:
+    def __init__(self, additions: Additions, asked: AddPartitionsToTxnRequest.AddPartitionsToTxnTransaction) -> None:
         self._additions = additions
         self.transactional_id = asked.transactional_id
         self._producer = ProducerEpoch(asked.producer_id, asked.producer_epoch)

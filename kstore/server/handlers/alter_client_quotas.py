@@ -76,7 +76,7 @@ async def is_known_host(context: Context, host: str) -> bool:
             return False
         else:
             await context.loop.getaddrinfo(host, None)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True
 

@@ -8,6 +8,8 @@ The changes of one user succeed or fail together. Unlike in Kafka, every broker 
 broker accepts both mechanisms of a user in one request.
 """
 
+from itertools import batched
+
 from kstore.cluster.access.users import MECHANISMS, CredentialChanges
 from kstore.errors import DuplicateResourceError, KafkaError, RequestTimedOutError, UnsupportedSaslMechanismError
 from kstore.errors.frames import drop_frames
@@ -22,7 +24,7 @@ from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
 from kstore.server.time_slices import TimeSlices
 
-Entry = (
+type Entry = (
     AlterUserScramCredentialsRequest.ScramCredentialDeletion | AlterUserScramCredentialsRequest.ScramCredentialUpsertion
 )
 Result = AlterUserScramCredentialsResponse.AlterUserScramCredentialsResult
@@ -46,10 +48,9 @@ async def alter(
     for entry in asked_entries:
         entries_by_user.setdefault(entry.name, []).append(entry)
     refusal = context.authorizer.denial(request, ALTER_CLUSTER)
-    users, slices = list(entries_by_user), TimeSlices()
+    slices = TimeSlices()
     results = []
-    for first in range(0, len(users), USERS_AT_ONCE):
-        some = {user: entries_by_user[user] for user in users[first : first + USERS_AT_ONCE]}
+    for some in map(dict, batched(entries_by_user.items(), USERS_AT_ONCE)):
         errors = dict.fromkeys(some, refusal) if refusal is not None else await change(context, some)
         results += [result_of(user, errors.get(user)) for user in some]
         # After a timeout the remaining users are refused too, because each portion would wait as long.

@@ -47,7 +47,7 @@ def answer(context: Context, request: Request, asked: ConsumerGroupDescribeReque
     return Response(groups=groups)
 
 
-def describe(context: Context, request: Request, group_id: str) -> "Response.DescribedGroup":
+def describe(context: Context, request: Request, group_id: str) -> Response.DescribedGroup:
     if context.consumer_protocol_switch is not None:
         raise UnsupportedVersionError("the consumer protocol is off")
     context.authorizer.require(request, DESCRIBE_GROUP, group_id)
@@ -70,7 +70,7 @@ def describe(context: Context, request: Request, group_id: str) -> "Response.Des
     )
 
 
-def described_member(names: Mapping[bytes, str], member: "MemberDescription") -> "Response.Member":
+def described_member(names: Mapping[bytes, str], member: MemberDescription) -> Response.Member:
     subscription = member.subscription
     return Response.Member(
         member_id=member.member_id,
@@ -87,7 +87,7 @@ def described_member(names: Mapping[bytes, str], member: "MemberDescription") ->
     )
 
 
-def with_names(names: Mapping[bytes, str], partitions: Iterable[PartitionId]) -> "Response.Assignment":
+def with_names(names: Mapping[bytes, str], partitions: Iterable[PartitionId]) -> Response.Assignment:
     """Deleted topics are left out."""
     return Response.Assignment(
         topic_partitions=[

@@ -5,6 +5,8 @@ KIP-229: a group without members is deleted with its offsets; error messages (3)
 Kafka: KafkaApis.handleDeleteGroupsRequest, GroupCoordinator.handleDeleteGroups, DeleteGroupsRequest.json
 """
 
+from itertools import batched
+
 from kstore.coordinator.group.results import ErrorCodes
 from kstore.errors import KafkaError
 from kstore.protocol.messages.delete_groups import DeleteGroupsRequest, DeleteGroupsResponse
@@ -24,9 +26,7 @@ class Part:
 
     __slots__ = ("_codes", "_group_ids", "_waiting", "_whole")
 
-    def __init__(
-        self, group_ids: list[str], codes: dict[str, int], whole: PendingResponse, waiting: "set[Part]"
-    ) -> None:
+    def __init__(self, group_ids: list[str], codes: dict[str, int], whole: PendingResponse, waiting: set[Part]) -> None:
         self._group_ids = group_ids
         self._codes = codes
         self._whole = whole
@@ -53,11 +53,7 @@ def handle(context: Context, request: Request) -> object:
     # A share group is a part of its own, because its states are deleted first.
     shared = dict.fromkeys(filter(context.groups.has_share_group, allowed))
     shards = context.groups.by_shard([group_id for group_id in allowed if group_id not in shared])
-    chunks = [
-        group_ids[first : first + GROUPS_AT_ONCE]
-        for group_ids in shards.values()
-        for first in range(0, len(group_ids), GROUPS_AT_ONCE)
-    ]
+    chunks = [list(some) for group_ids in shards.values() for some in batched(group_ids, GROUPS_AT_ONCE)]
     chunks += [[group_id] for group_id in shared]
     parts = [(Part(group_ids, codes, whole, waiting), group_ids) for group_ids in chunks]
     run_for(context, request, delete_all(context, parts))

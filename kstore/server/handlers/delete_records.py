@@ -42,7 +42,7 @@ INVALID_LOW_WATERMARK = -1
 
 
 # By partition: the offset below which its records are deleted, or an error.
-Offsets = dict[tuple[str, int], int | KafkaError]
+type Offsets = dict[tuple[str, int], int | KafkaError]
 
 
 class Result(NamedTuple):

@@ -39,8 +39,8 @@ class TopicRow(NamedTuple):
 
 
 # The replicas of one directory, by topic.
-Replicas = dict[str, list[Replica]]
-Wanted = Mapping[str, Container[int]]
+type Replicas = dict[str, list[Replica]]
+type Wanted = Mapping[str, Container[int]]
 
 
 def handle(context: Context, request: Request) -> object:

@@ -39,7 +39,7 @@ def end(context: Context, request: Request, asked: EndTxnRequest) -> object:
     producer = ProducerEpoch(asked.producer_id, asked.producer_epoch)
     pending = PendingResponse(request, lambda result: answer(result, request.api_version))
 
-    def decide(shard: "TransactionShard", monotonic_ms: int) -> "Decision":
+    def decide(shard: TransactionShard, monotonic_ms: int) -> Decision:
         name, commit = asked.transactional_id, asked.committed
         if request.api_version < NEXT_EPOCH_FROM:
             return shard.end_transaction(pending, name, producer, commit=commit, monotonic_ms=monotonic_ms)

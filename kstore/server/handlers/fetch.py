@@ -8,6 +8,7 @@ current leader. Kafka: KafkaApis.handleFetchRequest, ReplicaManager.readFromLog,
 """
 
 from functools import partial
+from typing import override
 
 from kstore._native.codec.produce_fetch import FetchPayload, FetchResult
 from kstore._native.log.log import FetchData
@@ -49,7 +50,7 @@ FRESH_CHECK_MS = 5_000
 LOADED_AT_ONCE, LOADED_BYTES = 8, 2 << 20
 
 
-def create_handler(context: Context) -> "FetchHandler":
+def create_handler(context: Context) -> FetchHandler:
     may_read, may_follow = Grants(context.authorizer, READ_TOPIC), Grants(context.authorizer, CLUSTER_ACTION)
     return FetchHandler(context, may_read=may_read, may_follow=may_follow, cluster_name=CLUSTER_NAME)
 
@@ -59,6 +60,7 @@ class FetchHandler(FetchHandlerCore):
 
     # --- access ---
 
+    @override
     def refuse_unless_broker(self, request: Request, payload: FetchPayload) -> object:
         """The response to a fetch that names a replica but comes from no broker, else None."""
         if may_be_from_broker(self.context, request):
@@ -66,6 +68,7 @@ class FetchHandler(FetchHandlerCore):
         is_denied = self.context.authorizer.denial(request, CLUSTER_ACTION) is not None
         return refuse_fetch(self.context, request, payload, is_denied=is_denied)
 
+    @override
     def authorize(self, request: Request, wanted: FetchPartition) -> None:
         """Requires Read on the topic.
 
@@ -79,14 +82,17 @@ class FetchHandler(FetchHandlerCore):
 
     # --- errors ---
 
+    @override
     def missing_error(self, wanted: FetchPartition) -> KafkaError:
         if wanted.topic is None:
             return UnknownTopicIdError("there is no topic with this id")
         return self.context.replicas.missing_error(wanted.topic, wanted.partition)
 
+    @override
     def error_result(self, wanted: FetchPartition, error: KafkaError) -> FetchResult:
         return error_result(wanted.partition, error)
 
+    @override
     def refuse_if_replaced(self, partition: Partition, error: OffsetOutOfRangeError) -> None:
         """Raises NotLeaderOrFollowerError if another broker is the leader, or may be without our knowledge.
 
@@ -101,6 +107,7 @@ class FetchHandler(FetchHandlerCore):
         if not is_followed(context, partition):
             raise NotLeaderOrFollowerError(f"{error}, and no in-sync replica has fetched lately") from error
 
+    @override
     def add_leader_hints(
         self, request: Request, failures: list[tuple[str | None, list[FetchResult]]]
     ) -> list[NodeEndpoint]:
@@ -109,11 +116,13 @@ class FetchHandler(FetchHandlerCore):
             return []
         return hint_leaders(self.context, request, failures)
 
+    @override
     def fail(self, request: Request, error: Exception) -> None:
         fail_request(request, error)
 
     # --- old records ---
 
+    @override
     def intact_records(
         self, log: PartitionLog, data: FetchData, end_offset: int, is_cut: bool, is_first: bool, wait: bool
     ) -> FileSlice | bytes:
@@ -121,6 +130,7 @@ class FetchHandler(FetchHandlerCore):
             log, data, end_offset, self.context.cold_reads.load, is_cut=is_cut, is_first=is_first, wait=wait
         )
 
+    @override
     def respond_when_cached(self, fetch: Fetch, max_wait_ms: int) -> object:
         """Lets a thread read the missing data into the page cache (`waiting/cold_reads.py`). Returns PENDING."""
         deadline_ms = self.context.clock.monotonic_ms() + max_wait_ms
@@ -154,6 +164,7 @@ class FetchHandler(FetchHandlerCore):
 
     # --- archived records (KIP-405) ---
 
+    @override
     def archived_result(
         self,
         request: Request,
@@ -174,6 +185,7 @@ class FetchHandler(FetchHandlerCore):
             lists_aborted=lists_aborted,
         )
 
+    @override
     def has_archived_result(self, request: Request, partition: Partition, wanted: FetchPartition) -> bool:
         return partition.archive is None or self.context.archives.should_respond(
             partition.archive, wanted.fetch_offset, request.connection
@@ -181,6 +193,7 @@ class FetchHandler(FetchHandlerCore):
 
     # --- questions of cleaners (rule all-have-it) ---
 
+    @override
     def confirmed_offset(self, request: Request, partition: Partition, wanted: FetchPartition) -> int:
         """Another broker learns only of flushed records, because a power cut may take a tombstone again."""
         log = partition.log
@@ -192,6 +205,7 @@ class FetchHandler(FetchHandlerCore):
 
     # --- quotas of clients ---
 
+    @override
     def is_log_end_query(self, request: Request, partitions: list[FetchPartition]) -> bool:
         """True if the controller asks for the last epochs of logs. It has no quota, because an election waits."""
         is_query = bool(partitions) and all(wanted.fetch_offset == BEYOND_LOG_END for wanted in partitions)
@@ -199,12 +213,14 @@ class FetchHandler(FetchHandlerCore):
 
     # --- throttles (KIP-73) ---
 
+    @override
     def is_throttled(self, partition: Partition, replica_id: int) -> bool:
         """True if the follower gets no records now, because the quota for reassigned replicas is used up."""
         quotas, monotonic_ms = self.context.replicas.quotas, self.context.clock.monotonic_ms()
         quotas.leader.rate = self.context.config.leader_replication_throttled_rate
         return quotas.limits_sending(partition, replica_id, monotonic_ms) and quotas.leader.is_exceeded(monotonic_ms)
 
+    @override
     def count_for_throttle(self, partition: Partition, replica_id: int, size: int) -> None:
         quotas, monotonic_ms = self.context.replicas.quotas, self.context.clock.monotonic_ms()
         if quotas.limits_sending(partition, replica_id, monotonic_ms):
@@ -212,7 +228,8 @@ class FetchHandler(FetchHandlerCore):
 
     # --- reading from followers (KIP-392) ---
 
-    def selector_for(self, request: Request, payload: FetchPayload) -> "ReplicaSelector | CopyReads | TailReads | None":
+    @override
+    def selector_for(self, request: Request, payload: FetchPayload) -> ReplicaSelector | CopyReads | TailReads | None:
         """The selector for a consumer that names its rack; None if it always reads from this broker."""
         if payload.rack_id in (READ_RACK, CHECK_RACK) and may_be_from_broker(self.context, request):
             return CopyReads(self.context, wants_check=payload.rack_id == CHECK_RACK)

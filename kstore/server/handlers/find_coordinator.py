@@ -9,8 +9,9 @@ topic.
 """
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
+from itertools import batched
 from typing import Any, NamedTuple
 
 from kstore.common.steps import Steps
@@ -32,7 +33,7 @@ from kstore.server.responses.live_brokers import brokers, partition_state
 from kstore.server.responses.respond import ResponseSteps, respond, respond_in_slices
 from kstore.server.time_slices import in_slices
 
-AnyCoordinator = Coordinator[Any]
+type AnyCoordinator = Coordinator[Any]
 
 GROUP = 0
 TRANSACTION = 1
@@ -96,13 +97,9 @@ def share_refusals(context: Context, request: Request, keys: Sequence[str]) -> d
     return {key: InvalidRequestError(f"{key[:100]!r} is not like group:topicId:partition") for key in wrong}
 
 
-def portions(keys: Sequence[str]) -> Iterator[Sequence[str]]:
-    return (keys[first : first + KEYS_A_STEP] for first in range(0, len(keys), KEYS_A_STEP))
-
-
 def find_or_create(context: Context, request: Request, search: Search) -> ResponseSteps:
     if search.coordinator.topic.name not in context.topics.image.topics:
-        for keys in portions(search.keys):
+        for keys in batched(search.keys, KEYS_A_STEP):
             if not search.denials(keys).keys() >= set(keys):
                 return create_and_find(context, request, search)
             yield
@@ -122,7 +119,7 @@ def find(
     context: Context, request: Request, search: Search, failure: Node | None = None
 ) -> Steps[FindCoordinatorResponse]:
     rows = []
-    for keys in portions(search.keys):
+    for keys in batched(search.keys, KEYS_A_STEP):
         rows += rows_of(context, request, search, keys, failure)
         yield
     return answer(request, rows)

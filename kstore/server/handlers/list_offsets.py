@@ -12,7 +12,7 @@ The latest offset is the log end for a follower, and the end of the committed re
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from kstore._native.codec.wire import Program
 from kstore.errors import (
@@ -63,7 +63,7 @@ NOT_FOUND = (-1, -1, -1)
 COLD_AT_ONCE = 64
 
 Asked = ListOffsetsRequest.ListOffsetsPartition
-ArchiveSearch = Callable[[], Awaitable[TimestampAndOffset | None]]
+type ArchiveSearch = Callable[[], Awaitable[TimestampAndOffset | None]]
 
 
 class Found(NamedTuple):
@@ -84,7 +84,7 @@ class Refused(NamedTuple):
     error_code: int
 
 
-Result = Found | End | Refused
+type Result = Found | End | Refused
 
 
 class TopicResult(NamedTuple):
@@ -104,7 +104,7 @@ class Lookup(NamedTuple):
     asked: Asked
 
 
-def create_handler(context: Context) -> "ListOffsetsHandler":
+def create_handler(context: Context) -> ListOffsetsHandler:
     may_describe = Grants(context.authorizer, DESCRIBE_TOPIC)
     return ListOffsetsHandler(
         context, may_describe=may_describe, end_type=End, topic_type=TopicResult, response_type=Response
@@ -114,9 +114,11 @@ def create_handler(context: Context) -> "ListOffsetsHandler":
 class ListOffsetsHandler(ListOffsetsCore):
     __slots__ = ()
 
+    @override
     def compile(self, version: int) -> tuple[Program, Program]:
         return ListOffsetsRequest.program(version), ListOffsetsResponse.program(version)
 
+    @override
     def search(
         self, request: Request, asked: ListOffsetsRequest, results: list[TopicResult], repeated: set[tuple[str, int]]
     ) -> object:

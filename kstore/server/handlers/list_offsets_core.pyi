@@ -1,6 +1,6 @@
 from abc import abstractmethod
 from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from kstore._native.codec.wire import Program
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
@@ -8,8 +8,6 @@ from kstore.replica.partition import Partition
 from kstore.server.access.grants import Grants
 from kstore.server.connections.connection import Request
 from kstore.server.context import Context
-
-_Row = TypeVar("_Row")
 
 LEADER_EPOCH_FROM: int
 
@@ -37,10 +35,10 @@ class ListOffsetsCore:
         """Returns the response or PENDING. `results` has those of the first topics, which are complete."""
 
 def repeated_partitions(topics: list[ListOffsetsRequest.ListOffsetsTopic]) -> set[tuple[str, int]]: ...
-def find_ends(
+def find_ends[Row](
     of_topic: Mapping[int, Partition] | None,
     partitions: list[ListOffsetsRequest.ListOffsetsPartition],
     isolation_level: int,
     has_epochs: bool,
-    row_type: Callable[[int, int, int], _Row],
-) -> tuple[list[_Row | None], list[int]]: ...
+    row_type: Callable[[int, int, int], Row],
+) -> tuple[list[Row | None], list[int]]: ...

@@ -73,7 +73,7 @@ class CheckedOffsets:
 
     __slots__ = ("_denials", "_topics", "offsets")
 
-    def __init__(self, context: Context, topics: "Sequence[AskedTopic]", denials: dict[str, KafkaError]) -> None:
+    def __init__(self, context: Context, topics: Sequence[AskedTopic], denials: dict[str, KafkaError]) -> None:
         self.offsets: list[OffsetToCommit] = []
         self._denials = denials
         # Each topic of the request, with the partitions that may get an offset.

@@ -15,7 +15,7 @@ from kstore.server.handlers.offset_commit import skipped_code
 from kstore.server.responses.pending_response import PendingResponse
 from kstore.server.responses.respond import respond
 
-Partitions = list[tuple[str, int]]
+type Partitions = list[tuple[str, int]]
 
 
 def handle(context: Context, request: Request) -> object:

@@ -30,7 +30,7 @@ NO_EPOCH = -1
 NAME_OF = attrgetter("name")
 
 # Names and partitions. None asks for all offsets of the group.
-Topics = Sequence[tuple[str, Sequence[int]]] | None
+type Topics = Sequence[tuple[str, Sequence[int]]] | None
 AskedGroup = OffsetFetchRequest.OffsetFetchRequestGroup
 GroupResult = OffsetFetchResponse.OffsetFetchResponseGroup
 

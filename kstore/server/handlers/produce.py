@@ -13,7 +13,7 @@ to pass them.
 """
 
 import logging
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, override
 
 from kstore._native.codec.produce_fetch import ProduceResult
 from kstore.common.rate_limited_logger import RateLimitedLogger
@@ -55,7 +55,7 @@ from kstore.server.responses.respond import run_for
 from kstore.server.time_slices import next_slice
 
 if TYPE_CHECKING:
-    from typing_extensions import Buffer
+    from collections.abc import Buffer
 
     from kstore.server.transactions.addition import Addition
     from kstore.server.transactions.verification import Verification
@@ -94,7 +94,7 @@ class SlowAppend(NamedTuple):
 
     slot: int
     partition: Partition
-    reason: "KstoreError | Verification"
+    reason: KstoreError | Verification
 
 
 def create_handler(context: Context) -> ProduceHandler:
@@ -112,11 +112,13 @@ class ProduceOperation(ProduceCore):
 
     # --- refusals ---
 
+    @override
     def deny_unknown_id(self, topic_id: bytes) -> str:
         assert self.denials is not None
         self.denials[name := unknown_topic(topic_id)] = UnknownTopicIdError("there is no topic with this id")
         return name
 
+    @override
     def find_denials(self) -> dict[str, KafkaError]:
         """The errors of the topics that the client may not write to.
 
@@ -134,11 +136,13 @@ class ProduceOperation(ProduceCore):
         known = [name for name in payload.names if name not in unknown]
         return unknown | authorizer.denials(request, WRITE_TOPIC, known)
 
+    @override
     def refuse(self, slot: int, error: KafkaError) -> ProduceResult:
         topic, index, position, size = self.payload[slot]
         note_refusal(self.handler.context, topic, self.buffer, (index, position, size), error)
         return self.fail_batch(slot, error)
 
+    @override
     def check_order(self, partition: Partition, position: int, size: int) -> None:
         """Raises KafkaError if the batch would overtake a refused one (rule refused-batch-first)."""
         context, batch = self.handler.context, producer_batch(self.buffer, position, size)
@@ -146,6 +150,7 @@ class ProduceOperation(ProduceCore):
             stored, now_ms = partition.log, context.clock.monotonic_ms()
             context.replicas.refused_batches.check(batch, stored.producer_state, now_ms, stored.topic_id)
 
+    @override
     def on_refusal(self, slot: int, partition: Partition | None, error: KafkaError) -> None:
         """`refuse` for an append that has failed. It is counted, and logged if the records are lost."""
         result = self.refuse(slot, error)
@@ -162,6 +167,7 @@ class ProduceOperation(ProduceCore):
         if not isinstance(error, NO_LOG_START) or isinstance(error, DecompressionError):
             result.log_start_offset = partition.start_offset
 
+    @override
     def refuse_all(self) -> object:
         """The response to a request that may append nothing."""
         for slot, batch in enumerate(self.payload):
@@ -186,6 +192,7 @@ class ProduceOperation(ProduceCore):
 
     # --- checks in a thread, while the event loop is the limit ---
 
+    @override
     def start_after_checks(self) -> object:
         # Later requests of this connection have to wait, because batches of a producer are appended in order.
         self.request.connection.mute()
@@ -204,6 +211,7 @@ class ProduceOperation(ProduceCore):
 
     verify_transaction = produce_transactions.verify_transaction
 
+    @override
     def wait_for_addition(self) -> bool:
         """Adds the partitions to the transaction. True if the request waits for that."""
         addition = produce_transactions.add_partitions(self)
@@ -214,7 +222,7 @@ class ProduceOperation(ProduceCore):
         run_for(self.handler.context, self.request, self._append_after(addition))
         return True
 
-    async def _append_after(self, addition: "Addition") -> None:
+    async def _append_after(self, addition: Addition) -> None:
         await addition.finish()
         if self.handler.has_lost_session(self.payload.acks):
             self.request.complete(self.refuse_all())
@@ -225,7 +233,8 @@ class ProduceOperation(ProduceCore):
 
     # --- batches that wait before their append ---
 
-    def defer(self, slot: int, partition: Partition, reason: "KstoreError | Verification") -> SlowAppend:
+    @override
+    def defer(self, slot: int, partition: Partition, reason: KstoreError | Verification) -> SlowAppend:
         if isinstance(reason, DiskWaitError):
             # Start the sync now, so that those of all partitions overlap.
             self.handler.context.flusher.when_writable(partition, None)
@@ -233,6 +242,7 @@ class ProduceOperation(ProduceCore):
             raise reason
         return SlowAppend(slot, partition, drop_frames(reason) if isinstance(reason, KstoreError) else reason)
 
+    @override
     def append_later(self, slow: list[SlowAppend]) -> object:
         # Later requests of this connection have to wait, because batches of a producer are appended in order.
         self.request.connection.mute()
@@ -285,6 +295,7 @@ class ProduceOperation(ProduceCore):
             except KafkaError as error:
                 return self.on_refusal(slot, partition, error)
 
+    @override
     def hold_back(self) -> None:
         connection, held_writers = self.request.connection, self.handler.context.held_writers
         if self.congested_dir is not None and held_writers.hold(self.congested_dir, connection, connection.end_hold):
@@ -296,9 +307,11 @@ class ProduceOperation(ProduceCore):
         if response is not PENDING:
             self.request.complete(response)
 
+    @override
     def fail(self, error: Exception) -> None:
         fail_request(self.request, error)
 
+    @override
     def fail_batch(self, slot: int, error: KafkaError) -> ProduceResult:
         drop_frames(error)
         errors, message = getattr(error, "record_errors", None), str(error) or None
@@ -306,12 +319,14 @@ class ProduceOperation(ProduceCore):
         self.payload.fail(slot, result)
         return result
 
+    @override
     def fail_partitions(self, errors: dict[Partition, KafkaError]) -> None:
         by_key: dict[tuple[str, int], KafkaError] = {each.topic_partition: error for each, error in errors.items()}
         for slot, (topic, index, _, _) in enumerate(self.payload):
             if (topic, index) in by_key and slot not in (self.payload.failures or ()):
                 self.fail_batch(slot, by_key[topic, index])
 
+    @override
     def add_leader_hints(self) -> list[NodeEndpoint]:
         """Names the current leaders of the partitions that this broker does not lead. Returns their endpoints."""
         if self.request.api_version < HINTS_FROM:
@@ -320,9 +335,7 @@ class ProduceOperation(ProduceCore):
         return hint_leaders(self.handler.context, self.request, failures)
 
 
-def note_refusal(
-    context: Context, topic: str, buffer: "Buffer", place: tuple[int, int, int], error: KafkaError
-) -> None:
+def note_refusal(context: Context, topic: str, buffer: Buffer, place: tuple[int, int, int], error: KafkaError) -> None:
     """Every refusal of a batch goes through here, so that later batches of the producer wait for this one (rule
     refused-batch-first). `place` is partition, position and size."""
     index, position, size = place

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 ABORTABLE_FROM = 11
 
 
-def add_partitions(operation: ProduceCore) -> "Addition | None":
+def add_partitions(operation: ProduceCore) -> Addition | None:
     """Adds the partitions of the request to its transaction. None if there is nothing to add."""
     context, payload, buffer = operation.handler.context, operation.payload, operation.buffer
     found = [
@@ -37,7 +37,7 @@ def add_partitions(operation: ProduceCore) -> "Addition | None":
     return context.transactions.add_partitions(payload.transactional_id, producer, [each for each, _ in found])
 
 
-def verify_transaction(operation: ProduceCore, partition: Partition, position: int, size: int) -> "Verification | None":
+def verify_transaction(operation: ProduceCore, partition: Partition, position: int, size: int) -> Verification | None:
     """Raises KafkaError if the batch is transactional and the partition does not belong to the transaction. Returns a
     Verification if another broker has to be asked.
 
@@ -65,7 +65,7 @@ def verify_transaction(operation: ProduceCore, partition: Partition, position: i
     return found
 
 
-async def ask_coordinator(operation: ProduceCore, verifications: "Sequence[Verification]") -> None:
+async def ask_coordinator(operation: ProduceCore, verifications: Sequence[Verification]) -> None:
     if verifications:
         transactional_id = operation.payload.transactional_id
         assert transactional_id is not None

@@ -34,7 +34,7 @@ from kstore.server.shares.sessions import CLOSING_EPOCH, ShareSession
 
 MAX_MEMBER_ID_LENGTH = 36
 
-Asked = ShareAcknowledgeRequest | ShareFetchRequest
+type Asked = ShareAcknowledgeRequest | ShareFetchRequest
 
 
 def handle(context: Context, request: Request) -> object:

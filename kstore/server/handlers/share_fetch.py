@@ -166,7 +166,7 @@ class Fetch(ShareRequest):
             return bool(ready)
         try:
             return sum(share.available_bytes(wanted) for share in ready) >= wanted
-        except (NotCachedError, KafkaError):
+        except NotCachedError, KafkaError:
             return True
 
     def _acquire(self, ready: list[SharePartition], from_disk: bool) -> list[Warmup | None]:

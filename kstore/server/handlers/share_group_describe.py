@@ -41,7 +41,7 @@ def answer(context: Context, request: Request, asked: ShareGroupDescribeRequest)
     return Response(groups=groups)
 
 
-def describe(context: Context, request: Request, group_id: str) -> "Response.DescribedGroup":
+def describe(context: Context, request: Request, group_id: str) -> Response.DescribedGroup:
     try:
         context.shares.check_enabled()
         context.authorizer.require(request, DESCRIBE_GROUP, group_id)
@@ -66,7 +66,7 @@ def describe(context: Context, request: Request, group_id: str) -> "Response.Des
     )
 
 
-def described_member(names: Mapping[bytes, str], member: describing.MemberDescription) -> "Response.Member":
+def described_member(names: Mapping[bytes, str], member: describing.MemberDescription) -> Response.Member:
     topics = [
         Response.TopicPartitions(topic_id=topic_id, topic_name=name, partitions=indexes)
         for topic_id, indexes in by_topic(member.assignment.assigned).items()

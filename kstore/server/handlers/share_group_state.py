@@ -8,7 +8,7 @@ Kafka: ShareCoordinatorService.java
 The five have the same shape: some fields of a state for each partition, in the request and in the response.
 """
 
-from itertools import islice
+from itertools import batched
 
 from kstore.coordinator.share_state.records import state_of, struct_of
 from kstore.coordinator.share_state.state import ShareKey
@@ -47,7 +47,7 @@ async def answer(context: Context, request: Request, asked: MessageStruct) -> Me
     results: dict[bytes, list[MessageStruct]] = {}
     parts = ((topic.topic_id, part, Reply()) for topic in asked.topics for part in topic.partitions)
     # In portions, because a waiting reply needs a hundred times the memory of its part of the request.
-    while some := list(islice(parts, KEYS_AT_ONCE)):
+    for some in batched(parts, KEYS_AT_ONCE):
         for topic_id, part, reply in some:
             if refusal is None:
                 key = ShareKey(asked.group_id, topic_id, part.partition)

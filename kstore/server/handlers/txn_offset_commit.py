@@ -117,7 +117,7 @@ class TransactionalCommit:
             else:
                 run_for(self._context, self._request, self._write_after(verification))
 
-    async def _write_after(self, verification: "Verification") -> None:
+    async def _write_after(self, verification: Verification) -> None:
         await self._context.transactions.ask_other_coordinator(self._transactional_id, [verification])
         try:
             verification.check()
@@ -134,7 +134,7 @@ class TransactionalCommit:
         index = self._context.groups.partition_for(self._commit.group_id)
         return self._context.replicas.get(GROUPS_TOPIC, index)
 
-    def _verify(self) -> "Verification | None":
+    def _verify(self) -> Verification | None:
         """Checks that the group's partition belongs to the transaction.
 
         Raises KafkaError: see `TransactionCoordinator.verify`.

@@ -136,7 +136,7 @@ class Watchdog:
                 self._clients[peer] = client_to(self._context, *peer, WATCHDOG_CLIENT)
             async with asyncio.timeout(PEER_TIMEOUT_MS / 1000):
                 response = await self._clients[peer].ask(ApiVersionsRequest(), 0, timeout_ms=PEER_TIMEOUT_MS)
-        except (BrokerUnreachableError, InvalidRequestError, TimeoutError):
+        except BrokerUnreachableError, InvalidRequestError, TimeoutError:
             return False
         return response.error_code == NONE
 

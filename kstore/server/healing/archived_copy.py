@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 READ_BYTES = 1 << 20
 
 
-async def read_archived(archive: "Archive | None", offset: int) -> bytes:
+async def read_archived(archive: Archive | None, offset: int) -> bytes:
     """Batches from `offset` on. Raises CorruptRecordError if the archive does not hold them intact, and NotNowError."""
     if archive is None or archive.outline is None:
         raise NotNowError("the manifest in remote storage is not known")

@@ -140,7 +140,7 @@ class Healer:
             report_damage(context, log, segment, new)
             self._repair_of(log).on_news()
 
-    def _repair_of(self, log: PartitionLog) -> "LogRepair":
+    def _repair_of(self, log: PartitionLog) -> LogRepair:
         from kstore.server.healing.log_repair import LogRepair  # most brokers never need its memory
 
         if log not in self.repairs:

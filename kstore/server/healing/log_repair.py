@@ -79,7 +79,7 @@ class LogRepair:
         log = self._log
         try:
             await step
-        except (OutdatedError, CleaningAbortedError):
+        except OutdatedError, CleaningAbortedError:
             pass
         except SyncFailedError as error:
             log.log_dir.sync_error(f"repairing {log.topic_partition}", error)

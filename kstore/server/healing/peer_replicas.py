@@ -82,7 +82,7 @@ class PeerReplicas:
         state = None if partition is None or partition.leader is None else partition.leader.followers.get(peer)
         return state is not None and 0 <= state.end_offset <= offset
 
-    async def _ask(self, peer: int, offset: int, rack: str) -> "FetchResponse.PartitionData":
+    async def _ask(self, peer: int, offset: int, rack: str) -> FetchResponse.PartitionData:
         brokers = self._context.other_brokers
         partition = self._context.replicas.partitions.get(self._log.topic_partition)
         if brokers is None or partition is None or partition.log is not self._log:

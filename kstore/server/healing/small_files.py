@@ -18,7 +18,7 @@ from kstore.server.healing.workers import Workers
 logger = logging.getLogger(__name__)
 
 # Raises CorruptRecordError for the content of a damaged file.
-Check = Callable[[bytes], object]
+type Check = Callable[[bytes], object]
 check_checkpoint: Check = partial(parse_entries, path="")
 
 

@@ -5,7 +5,6 @@ import threading
 import time
 from asyncio.tasks import sleep
 from collections.abc import Callable
-from typing import TypeVar
 
 from kstore.errors import KstoreError
 from kstore.log.checks.direct_file import Pace
@@ -15,8 +14,6 @@ from kstore.log.segment.segment import Segment
 from kstore.server.core_context import CoreContext
 from kstore.server.lazy_threads import LazyThreads
 from kstore.server.task_set import TaskSet
-
-Result = TypeVar("Result")
 
 # Besides one for the scrub of each directory.
 THREADS = 3
@@ -48,11 +45,11 @@ class Workers:
         self.start = self._tasks.start
         self._stopped = threading.Event()
 
-    async def run(self, function: Callable[..., Result], *arguments: object) -> Result:
+    async def run[Result](self, function: Callable[..., Result], *arguments: object) -> Result:
         """Even a cancelled caller waits for the thread, because it uses the files."""
         future = self._context.loop.run_in_executor(self._threads, function, *arguments)
         try:
-            await asyncio.wait([future])  # Since Python 3.14, `shield` would log the OutdatedError of a stop.
+            await asyncio.wait([future])  # `shield` would log the OutdatedError of a stop.
         except asyncio.CancelledError:
             await asyncio.gather(future, return_exceptions=True)
             raise

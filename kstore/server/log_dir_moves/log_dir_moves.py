@@ -25,7 +25,7 @@ TROUBLE_S = 1.0
 
 
 class LogDirMoves:
-    def __init__(self, context: "CoreContext") -> None:
+    def __init__(self, context: CoreContext) -> None:
         self._context = context
         self._copying: dict[TopicPartition, asyncio.Task[None]] = {}
         self.pace = CopyPace(context)

@@ -17,7 +17,7 @@ RETRY_S = 0.05
 class CopyPace:
     """Limits the number and rate of copies. A move holds `copiers` while it copies. `stopping` ends all waiting."""
 
-    def __init__(self, context: "CoreContext") -> None:
+    def __init__(self, context: CoreContext) -> None:
         config = context.config
         self._context = context
         self.stopping = False

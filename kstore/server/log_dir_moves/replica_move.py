@@ -43,7 +43,7 @@ RETRY_S = 0.05
 
 
 class ReplicaMove:
-    def __init__(self, context: "CoreContext", pace: CopyPace, key: TopicPartition) -> None:
+    def __init__(self, context: CoreContext, pace: CopyPace, key: TopicPartition) -> None:
         self._pace = pace
         self._context = context
         self._key = key

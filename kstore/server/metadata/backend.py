@@ -27,15 +27,15 @@ from kstore.server.metadata.dialect import Dialect
 from kstore.server.quotas.client_quotas import ClientQuotas
 from kstore.server.quotas.registry import QuotaRegistry
 
-Dispatch = Callable[[Request], object]
+type Dispatch = Callable[[Request], object]
 # Applies the broker's part of a changed configuration.
-Reconfigure = Callable[[ClusterImage], None]
+type Reconfigure = Callable[[ClusterImage], None]
 # An interval in milliseconds, and the task.
-Periodic = tuple[int, Callable[[], Awaitable[None]]]
+type Periodic = tuple[int, Callable[[], Awaitable[None]]]
 # The error of each partition, or None.
-Results = Mapping[TopicPartition, KafkaError | None]
+type Results = Mapping[TopicPartition, KafkaError | None]
 # The new replicas of each partition. None cancels its reassignment.
-Targets = Mapping[TopicPartition, tuple[int, ...] | None]
+type Targets = Mapping[TopicPartition, tuple[int, ...] | None]
 
 
 class Levels(NamedTuple):

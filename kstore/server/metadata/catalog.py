@@ -38,7 +38,7 @@ log = logging.getLogger(__name__)
 refusals = RateLimitedLogger(log)
 
 # Given the image, the records to write. Raises KafkaError to refuse.
-Decision = Callable[[ClusterImage], Sequence[Message]]
+type Decision = Callable[[ClusterImage], Sequence[Message]]
 
 
 def log_config(config: ServerConfig, overrides: Mapping[str, str]) -> LogConfig:

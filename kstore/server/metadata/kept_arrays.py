@@ -5,15 +5,14 @@ from, or a version that rises with each change of them. The handler checks the c
 """
 
 from collections.abc import Callable, Hashable
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary
 
 from kstore._native.codec.wire import EncodedArray
 from kstore.server.connections.connection import Request
 
-Element = TypeVar("Element")
 # It returns the result of `Message.encoded`.
-Encode = Callable[[], list[Element]]
+type Encode[Element] = Callable[[], list[Element]]
 
 MAX_BYTES = 4 * 1024 * 1024
 # Estimates of the memory of an entry, and of its question for each character of the question's text.
@@ -34,7 +33,9 @@ class KeptArrays:
         self._size = 0
         self._of_groups: WeakKeyDictionary[object, Kept] = WeakKeyDictionary()
 
-    def get(self, request: Request, question: Hashable, source: object, encode: Encode[Element]) -> list[Element]:
+    def get[Element](
+        self, request: Request, question: Hashable, source: object, encode: Encode[Element]
+    ) -> list[Element]:
         """`question` is the part of the request on which the array depends. The source must be small, or shared."""
         key = (request.api_key, request.api_version, question)
         kept = self._kept.get(key)
@@ -47,7 +48,9 @@ class KeptArrays:
         found: list[Element] = kept.array
         return found
 
-    def of_group(self, request: Request, group: object, source: object, encode: Encode[Element]) -> list[Element]:
+    def of_group[Element](
+        self, request: Request, group: object, source: object, encode: Encode[Element]
+    ) -> list[Element]:
         """A group has one array, which ends with it. Its source may be large, so it is outside of the limit."""
         kept, source = self._of_groups.get(group), (request.api_version, source)
         if kept is None or kept.source != source:

@@ -12,7 +12,7 @@ from kstore.cluster.image import TopicImage
 from kstore.cluster.layered import changed_keys
 
 # API key and version.
-Form = tuple[int, int]
+type Form = tuple[int, int]
 
 
 class KeptDescriptions:

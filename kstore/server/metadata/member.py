@@ -5,7 +5,7 @@ from typing import Protocol
 
 from kstore.cluster.image import BrokerEndpoint, ClusterImage
 from kstore.model import TopicPartition
-from kstore.protocol.schema import RequestMessage, ResponseType
+from kstore.protocol.schema import Message, RequestMessage
 
 # A stop waits this long for a controller. That covers an election, and leaves time to flush within Docker's 10 s.
 NO_CONTROLLER_S = 6
@@ -22,7 +22,7 @@ class Member(Protocol):
     def endpoint_of(self, broker_id: int) -> BrokerEndpoint:
         """The address of a broker. Raises BrokerUnreachableError if it is not known to be alive."""
 
-    async def ask_controller(
+    async def ask_controller[ResponseType: Message](
         self, request: RequestMessage[ResponseType], version: int, *, timeout_ms: int
     ) -> ResponseType:
         """Sends a request to the controller and returns its response. Raises BrokerUnreachableError."""

@@ -57,7 +57,7 @@ def group_metrics(context: Context) -> Metrics:
     yield from (members, offsets, lags)
 
 
-def _add_offsets(context: Context, group: "GroupSummary", offsets: Series, lags: Series) -> Iterator[None]:
+def _add_offsets(context: Context, group: GroupSummary, offsets: Series, lags: Series) -> Iterator[None]:
     head = f'{{consumergroup="{escaped(group.group_id)}",partition="'
     for topic, partitions in group.committed.items():
         tail, here = f'",topic="{escaped(topic)}"}}', context.replicas.topics.get(topic, {})

@@ -17,7 +17,6 @@ import threading
 import time
 import zlib
 from collections.abc import Callable, Iterable, Iterator
-from typing import TypeVar
 from urllib.parse import parse_qs
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
 from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
@@ -49,10 +48,9 @@ GZIP_WINDOW_BITS = 31  # with a gzip header
 LARGE_PAGE_BYTES = 4 * 1024 * 1024
 SENT_BYTES = 32 * 1024
 
-Gather = Callable[[], Iterable[Metric | None]]
-Value = TypeVar("Value")
+type Gather = Callable[[], Iterable[Metric | None]]
 # As socketserver declares it. A TCP server always has a socket.
-ServerRequest = socket.socket | tuple[bytes, socket.socket]
+type ServerRequest = socket.socket | tuple[bytes, socket.socket]
 
 
 class _Server(socketserver.ThreadingMixIn, WSGIServer):
@@ -231,7 +229,7 @@ class MetricsServer:
         if not self._large_pages and size_of_series(self._gathered) > LARGE_PAGE_BYTES:
             self._gathered, self._gathered_at = [], float("-inf")
 
-    def _on_loop(self, steps: Steps[Value]) -> Value:
+    def _on_loop[Value](self, steps: Steps[Value]) -> Value:
         """Runs the steps on the event loop and returns their result. Raises TimeoutError if the loop is too busy."""
         assert self._loop is not None
         future = asyncio.run_coroutine_threadsafe(in_slices(steps), self._loop)
@@ -248,7 +246,7 @@ class MetricsServer:
                 yield from self._metrics(environ, start_response)
                 return
             status, text = self._state(path)
-        except (TimeoutError, concurrent.futures.CancelledError):
+        except TimeoutError, concurrent.futures.CancelledError:
             status, text = "503 Service Unavailable", f"the broker's loop was busy for {PATIENCE_S} s"
         body = text.encode() + b"\n"
         start_response(status, [("Content-Type", "text/plain; charset=utf-8"), ("Content-Length", str(len(body)))])

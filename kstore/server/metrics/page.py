@@ -14,7 +14,7 @@ from prometheus_client.registry import Collector
 from kstore.common.steps import Steps
 
 # Families as they become complete. A long walk yields None, so that the event loop can pause.
-Metrics = Iterator[Metric | None]
+type Metrics = Iterator[Metric | None]
 Encoder = Callable[[Collector], bytes]
 
 END_OF_OPEN_METRICS = b"# EOF\n"

@@ -11,7 +11,7 @@ import logging
 import socket
 from collections.abc import Callable, Collection
 from contextlib import suppress
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 log = logging.getLogger(__name__)
 
@@ -25,7 +25,7 @@ NOT_HERE = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
 PORT_TRIES = 20
 
 # Sets options of a socket before it is bound.
-Prepare: TypeAlias = "Callable[[socket.socket], None] | None"
+type Prepare = "Callable[[socket.socket], None] | None"
 
 
 class Address(NamedTuple):

@@ -15,16 +15,13 @@ from collections.abc import Callable
 from concurrent.futures import Executor
 from contextvars import Context
 from functools import partial
-from typing import Any, TypeVar, TypeVarTuple
+from typing import Any
 
 from kstore._native.system_clock import monotonic_s
 from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.server.connections.callbacks import Callbacks
 from kstore.server.connections.poller import Poller
 from kstore.server.lazy_threads import LazyThreads
-
-Arguments = TypeVarTuple("Arguments")
-Result = TypeVar("Result")
 
 # An upper limit for one sleep, which has to fit the system call.
 MAX_WAIT_S = 3600.0
@@ -111,7 +108,7 @@ class BrokerLoop(asyncio.SelectorEventLoop):
         """
         try:
             self._ssock.recv(4096)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             return
         for _ in range(len(self._completions)):
             try:
@@ -130,7 +127,7 @@ class BrokerLoop(asyncio.SelectorEventLoop):
         else:
             super().default_exception_handler(context)
 
-    def call_at(
+    def call_at[*Arguments](
         self,
         when: float,
         callback: Callable[[*Arguments], object],
@@ -146,7 +143,9 @@ class BrokerLoop(asyncio.SelectorEventLoop):
             self._waits.poller.return_within(0)
         super().stop()
 
-    def add_signal_handler(self, sig: int, callback: Callable[[*Arguments], object], *arguments: *Arguments) -> None:
+    def add_signal_handler[*Arguments](
+        self, sig: int, callback: Callable[[*Arguments], object], *arguments: *Arguments
+    ) -> None:
         """asyncio learns of a signal only from a byte in its socket, and so loses it while the wake-ups of other
         threads fill that socket. Here the byte only ends the sleep, and a handler in Python queues the callback."""
         handler = self._handlers[sig] = lambda _number, _frame: self.call_soon_threadsafe(callback, *arguments)
@@ -164,9 +163,9 @@ class BrokerLoop(asyncio.SelectorEventLoop):
             signal.set_wakeup_fd(-1)
         return True
 
-    def run_in_executor(
+    def run_in_executor[*Arguments, Result](
         self, executor: Executor | None, func: Callable[[*Arguments], Result], *args: *Arguments
-    ) -> "asyncio.Future[Result]":
+    ) -> asyncio.Future[Result]:
         return super().run_in_executor(executor or self._work_threads, func, *args)
 
     async def getaddrinfo(self, host: bytes | str | None, port: bytes | str | int | None, **options: int) -> Any:

@@ -129,7 +129,7 @@ class Listeners:
                 self._loop.sleep_in(self._poller)
         return self._poller
 
-    def secure(self, listeners: "SecuredListeners", find_credential: "FindCredential") -> "Authenticator":
+    def secure(self, listeners: SecuredListeners, find_credential: FindCredential) -> Authenticator:
         """Creates the authenticator. To be called before `accept_all` if a listener has TLS or SASL."""
         from kstore.server.authentication.authenticator import Authenticator
 
@@ -352,7 +352,7 @@ class Listeners:
             self.authenticator.accept(client, (ip, port), endpoint.listener)
 
     def add_connection(
-        self, client: socket.socket, peer: tuple[str, int], listener: str, tls: "TlsStream | None" = None
+        self, client: socket.socket, peer: tuple[str, int], listener: str, tls: TlsStream | None = None
     ) -> Connection:
         """Creates the connection for an accepted socket. It reads nothing before its `open`."""
         connection = Connection(

@@ -14,7 +14,7 @@ import fcntl
 import sys
 import termios
 from itertools import islice
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from kstore.protocol.api_keys import Api
 from kstore.server.apis import CLUSTER_APIS
@@ -65,7 +65,7 @@ def count_taken_bytes(connection: Connection) -> int:
     """
     try:
         buffered = fcntl.ioctl(connection.fd, termios.TIOCOUTQ, bytes(4))
-    except (OSError, ValueError):  # The socket is closed, or the system does not tell.
+    except OSError, ValueError:  # The socket is closed, or the system does not tell.
         return connection.sent_bytes
     return connection.sent_bytes - int.from_bytes(buffered, sys.byteorder)
 
@@ -80,6 +80,7 @@ class UnsentResponses(UnsentLimit):
         self._delayed: dict[Connection, None] = {}
         self._timer: asyncio.TimerHandle | None = None
 
+    @override
     def on_change(self, connection: Connection, size: int) -> None:
         """Notes that the connection now holds `size` bytes. A closed connection reports 0."""
         old = self._backlogs.pop(connection, None)
@@ -94,6 +95,7 @@ class UnsentResponses(UnsentLimit):
         elif was_exceeded:
             self._resume_some()
 
+    @override
     def delay_request(self, connection: Connection, api_key: int) -> None:
         if api_key not in NEVER_DELAYED:
             connection.hold()

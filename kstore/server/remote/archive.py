@@ -8,6 +8,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Hashable, Mapping
 from enum import Enum, auto
+from typing import override
 
 from kstore.client.stores.archive_files import ArchiveFiles, with_new_write_id
 from kstore.client.stores.manifest_cache import StoredManifest
@@ -158,6 +159,7 @@ class Archive(ArchiveCore):
         """Clients do not learn the address of the store, which the broker's own errors contain."""
         return KafkaStorageError(f"{self.topic_partition} waits for its manifest in remote storage")
 
+    @override
     def check_append(self, producer_id: int) -> None:
         """Called while `checks_appends` is set (rules wait-briefly and keep-producers). Raises KafkaStorageError."""
         if self._facts.awaits_adoption:

@@ -11,15 +11,13 @@ from collections import OrderedDict
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 PROTECTED_S = 3
 # How often the first waiting download looks for blocks whose protection has ended.
 CHECK_S = 0.25
 # Each entry counts at least this much, for its objects in Python.
 ENTRY_BYTES = 2048
-
-Value = TypeVar("Value")
 
 
 @dataclass(slots=True)
@@ -28,7 +26,7 @@ class Lease:
 
 
 @dataclass(eq=False, slots=True)
-class Entry(Generic[Value]):
+class Entry[Value]:
     offsets: range
     size: int
     value: Value
@@ -97,7 +95,7 @@ class Cache:
         self._has_changed.set()
 
 
-class Shelf(Generic[Value]):
+class Shelf[Value]:
     """The entries of one kind for one partition. Their offsets do not overlap."""
 
     def __init__(self, cache: Cache) -> None:

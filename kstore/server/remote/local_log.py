@@ -18,12 +18,11 @@ from kstore.log.segment.page_cache_warmup import warm_page_cache
 from kstore.log.storage.directory import LOG_SUFFIX, file_name
 from kstore.remote.objects import BatchId, identify
 from kstore.server.remote.archive import Archive
-from kstore.server.remote.store_calls import Result
 
 DAMAGE = (CorruptRecordError, AwaitsRepairError, UnsupportedForMessageFormatError)
 
 
-async def when_cached(archive: Archive, attempt: Callable[[bool], Result]) -> Result:
+async def when_cached[Result](archive: Archive, attempt: Callable[[bool], Result]) -> Result:
     """Calls `attempt(wait)`. If it needs the disk, a thread reads the pages before a second attempt."""
     try:
         return attempt(False)

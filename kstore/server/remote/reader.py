@@ -50,7 +50,7 @@ class Failure(NamedTuple):
     is_doubt: bool = False
 
     @classmethod
-    def of(cls, error: KafkaError) -> "Failure":
+    def of(cls, error: KafkaError) -> Failure:
         return cls(isinstance(error, CorruptRecordError), str(error), isinstance(error, DoubtError))
 
     def error(self) -> KafkaError:
@@ -75,7 +75,7 @@ class Download:
 
 
 # A block, or a row that is read as a whole.
-Source = Location | Row
+type Source = Location | Row
 
 
 class Reader:

@@ -16,11 +16,11 @@ FIRST_RETRY_MS = 250
 LONGEST_RETRY_MS = 5000
 
 # A step returns the wall-clock time at which it has to run again even if the log does not change.
-Step = Callable[[Archive], Awaitable[int]]
+type Step = Callable[[Archive], Awaitable[int]]
 
 
 class Rounds:
-    def __init__(self, archive: Archive, on_finished: Callable[["Rounds"], None], *, follows_claim: bool) -> None:
+    def __init__(self, archive: Archive, on_finished: Callable[[Rounds], None], *, follows_claim: bool) -> None:
         """`on_finished` is called when a partition that is not tiered has no more work."""
         self.archive = archive
         self.task: asyncio.Task[None] | None = None

@@ -37,7 +37,7 @@ CLAIM_CHECK_S = 0.02
 MIN_DELETE_TIMEOUT_MS = 1000
 
 # Looks a timestamp up in the tail. The argument says whether it may wait for the disk.
-LocalSearch = Callable[[bool], TimestampAndOffset | None]
+type LocalSearch = Callable[[bool], TimestampAndOffset | None]
 
 
 # --- Fetch ---
@@ -104,7 +104,7 @@ async def search(archive: Archive, timestamp: int, search_tail: LocalSearch) -> 
     try:
         async with asyncio.timeout(SEARCH_TIMEOUT_S):
             found = await _search(archive, timestamp, search_tail)
-    except (TimeoutError, KafkaStorageError):
+    except TimeoutError, KafkaStorageError:
         raise OffsetNotAvailableError(f"the remote storage of {archive.topic_partition} does not respond") from None
     archive.check_current()
     if archive.outline is None:

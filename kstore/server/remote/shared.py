@@ -22,7 +22,7 @@ from kstore.server.lazy_threads import LazyThreads
 from kstore.server.remote.cache import Cache
 from kstore.server.remote.replays import Replays
 from kstore.server.remote.settings_check import SettingsCheck
-from kstore.server.remote.store_calls import MANIFEST_THREADS, Result, StoreCalls
+from kstore.server.remote.store_calls import MANIFEST_THREADS, StoreCalls
 from kstore.server.remote.turns import Turns
 from kstore.server.remote.unmarked_topics import UnmarkedTopics
 
@@ -91,7 +91,7 @@ class PartitionCalls(NamedTuple):
     topic_partition: TopicPartition
     topic_id: bytes
 
-    async def run(self, call: Callable[[ArchiveFiles], Result], threads: LazyThreads | None = None) -> Result:
+    async def run[Result](self, call: Callable[[ArchiveFiles], Result], threads: LazyThreads | None = None) -> Result:
         """Without `threads`, those for manifests do the work."""
         calls, cluster_id = self.shared.calls, self.shared.context.cluster_id
         return await calls.run(

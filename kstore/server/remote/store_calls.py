@@ -4,7 +4,7 @@ import asyncio
 import logging
 import threading
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from kstore.client.stores.opening import open_store, without_secrets
 from kstore.client.stores.store import ObjectStore, StoreError, SwapConflictError
@@ -18,8 +18,6 @@ MANIFEST_THREADS = 48
 HUNG_AFTER_S = 30
 # The upload of an object gets this many times as long.
 UPLOAD_FACTOR = 2
-
-Result = TypeVar("Result")
 
 
 class StoreCalls:
@@ -41,7 +39,7 @@ class StoreCalls:
         # The threads of each running call that should be quick, and the loop's time at which it began.
         self._watched: dict[object, tuple[LazyThreads, float]] = {}
 
-    async def run(self, threads: LazyThreads, call: Callable[[ObjectStore], Result]) -> Result:
+    async def run[Result](self, threads: LazyThreads, call: Callable[[ObjectStore], Result]) -> Result:
         """Runs `call` in one of these threads. An address that cannot be used raises StoreError, like an outage."""
         future = self._loop.run_in_executor(threads, lambda: self._call(call, threads))
         self._running[future] = None
@@ -57,7 +55,7 @@ class StoreCalls:
             # The future holds its error, whose traceback holds this frame and the records of the call.
             del future
 
-    def _call(self, call: Callable[[ObjectStore], Result], threads: LazyThreads) -> Result:
+    def _call[Result](self, call: Callable[[ObjectStore], Result], threads: LazyThreads) -> Result:
         """Runs in a thread, which continues even if its caller is cancelled."""
         ticket = object()
         if threads is not self.deleter:

@@ -92,7 +92,7 @@ def _read_batch(directory: Directory, segment: Segment, offset: int, *, wait: bo
         header = next(segment.records.batch_headers(found.position if found else 0, segment.size, wait=wait), None)
     except NotCachedError:
         raise
-    except (OSError, KstoreError, ValueError):
+    except OSError, KstoreError, ValueError:
         return None
     return None if header is None else FirstBatch(header.position, header.max_timestamp, modified_ms)
 

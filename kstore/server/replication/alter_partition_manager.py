@@ -33,7 +33,7 @@ MAX_PROPOSALS = 1000
 
 
 class AlterPartitionManager:
-    def __init__(self, context: "CoreContext", broker: Member) -> None:
+    def __init__(self, context: CoreContext, broker: Member) -> None:
         self._context = context
         self._broker = broker
         self._waiting: dict[TopicPartition, IsrProposed] = {}

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 FETCH_SLACK_MS = 1_000
 
 
-def is_followed(context: "CoreContext", partition: Partition) -> bool:
+def is_followed(context: CoreContext, partition: Partition) -> bool:
     """False if this broker leads the partition, and none of its in-sync followers has fetched twice lately."""
     # An idle follower fetches once per wait time. Its fetch is recorded for an idle partition only when the session
     # checks all its partitions, which it does every FULL_CHECK_MS.

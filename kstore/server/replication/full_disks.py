@@ -32,7 +32,7 @@ STAYING_PAUSE_S = 600
 
 
 class FullDisks:
-    def __init__(self, context: "CoreContext", member: Member) -> None:
+    def __init__(self, context: CoreContext, member: Member) -> None:
         self._context = context
         self._member = member
         self._peers = PeerSpace(context, member)

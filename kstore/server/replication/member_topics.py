@@ -35,7 +35,7 @@ TIMEOUT_MS = 30_000
 
 
 class MemberTopics(Catalog, ABC):
-    def __init__(self, context: "CoreContext", member: Member) -> None:
+    def __init__(self, context: CoreContext, member: Member) -> None:
         self._context = context
         self._member = member
 

@@ -49,7 +49,7 @@ async def connect_in_poller(
     link.connection_made(cast(asyncio.Transport, peer))
 
 
-async def shake_hands(sock: socket.socket, host: str, tls: ssl.SSLContext) -> "TlsStream":
+async def shake_hands(sock: socket.socket, host: str, tls: ssl.SSLContext) -> TlsStream:
     # Imported only with TLS.
     from kstore.security.libssl import addresses_of
     from kstore.server.connections.tls_stream import SCRATCH_BYTES, TlsStream

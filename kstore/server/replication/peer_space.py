@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
 
 # The partitions to ask a broker about, each with whether the disk of this broker's replica is full.
-Question = Mapping[TopicPartition, bool]
+type Question = Mapping[TopicPartition, bool]
 
 
 class Answer(NamedTuple):
@@ -31,7 +31,7 @@ class Answer(NamedTuple):
 
 
 class PeerSpace:
-    def __init__(self, context: "CoreContext", member: Member) -> None:
+    def __init__(self, context: CoreContext, member: Member) -> None:
         self._context = context
         self._member = member
         self._clients: dict[int, BrokerClient] = {}
@@ -82,7 +82,7 @@ class PeerSpace:
                     request = space_request(question)
                     response = await self._client_of(broker_id).ask(request, SPACE_VERSION, timeout_ms=VALID_MS)
                 self._answers[broker_id] = Answer(asked_ms, with_space_in(response))
-        except (BrokerUnreachableError, InvalidRequestError, TimeoutError):
+        except BrokerUnreachableError, InvalidRequestError, TimeoutError:
             self._drop(broker_id)
         finally:
             self._asking.discard(broker_id)
@@ -100,9 +100,7 @@ class PeerSpace:
             client.close()
 
 
-async def answer_space_question(
-    context: "CoreContext", broker_id: int, asked: ListOffsetsRequest
-) -> ListOffsetsResponse:
+async def answer_space_question(context: CoreContext, broker_id: int, asked: ListOffsetsRequest) -> ListOffsetsResponse:
     """Notes the sender's full replicas, and gives an error for each replica here that could not take more records."""
     replicas = context.replicas
     replicas.full_replicas.on_report(broker_id, full_in(asked), context.clock.monotonic_ms())

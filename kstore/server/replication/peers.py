@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 def client_to(
-    context: "CoreContext",
+    context: CoreContext,
     broker_id: int,
     endpoint: BrokerEndpoint,
     client_id: str,

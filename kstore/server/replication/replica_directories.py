@@ -17,7 +17,7 @@ log = logging.getLogger(__name__)
 MAX_WAIT_S = 3.0
 
 
-async def sync_replica_directories(context: "CoreContext", deleted: Iterable[TopicPartition] = ()) -> None:
+async def sync_replica_directories(context: CoreContext, deleted: Iterable[TopicPartition] = ()) -> None:
     """Syncs each log directory in which a replica was created or deleted since the last call.
 
     It also removes the checkpoints of the `deleted` partitions, whose names a new topic may get afterwards. After a

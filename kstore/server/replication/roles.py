@@ -18,7 +18,7 @@ log = logging.getLogger(__name__)
 
 
 def take_role(
-    context: "CoreContext",
+    context: CoreContext,
     image: ClusterImage,
     key: TopicPartition,
     topic_id: bytes,
@@ -68,13 +68,13 @@ def take_role(
         log.info("%s: new state, leader=%d leader_epoch=%d isr=%s", key, state.leader, state.leader_epoch, isr)
 
 
-def on_previous_leader_failed(context: "CoreContext", key: TopicPartition) -> None:
+def on_previous_leader_failed(context: CoreContext, key: TopicPartition) -> None:
     """Tells a new leader that its predecessor may not have responded to its producers (rule producer-state)."""
     if (partition := context.replicas.partitions.get(key)) and partition.leader is not None:
         partition.leader.replaces_failed_leader = True
 
 
-def move_of(context: "CoreContext", state: PartitionImage) -> Move:
+def move_of(context: CoreContext, state: PartitionImage) -> Move:
     # After a change of the target, a KRaft controller may still list a broker that is no longer a replica.
     adding = frozenset(state.adding_replicas).intersection(state.replicas)
     if not adding:
@@ -84,7 +84,7 @@ def move_of(context: "CoreContext", state: PartitionImage) -> Move:
     return Move(adding, eligible=frozenset(state.eligible_leader_replicas + state.last_known_elr))
 
 
-def update_standing(context: "CoreContext", key: TopicPartition, state: PartitionImage) -> None:
+def update_standing(context: CoreContext, key: TopicPartition, state: PartitionImage) -> None:
     """To be called for each new state, and before the replica fetches in it (rule one-source)."""
     partition, node_id = context.replicas.partitions.get(key), context.node_id
     if partition is not None:
@@ -94,7 +94,7 @@ def update_standing(context: "CoreContext", key: TopicPartition, state: Partitio
         )
 
 
-def later_epoch_in_log(context: "CoreContext", key: TopicPartition, topic_id: bytes, leader_epoch: int) -> int | None:
+def later_epoch_in_log(context: CoreContext, key: TopicPartition, topic_id: bytes, leader_epoch: int) -> int | None:
     """The last epoch of the log, if the controller's is earlier. Such a replica must take no role: as a follower it
     would lose the records of that epoch, and as a leader it would write an earlier epoch after them."""
     stored = context.replicas.logs.logs.get(key)

@@ -8,7 +8,8 @@ kstore broker demands no Read. The field for the log start has the offset in que
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
+from itertools import batched
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.common.isolation import isolated
@@ -35,7 +36,7 @@ HOLD_SLACK_MS = 300_000
 DENIED = "error=TOPIC_AUTHORIZATION_FAILED: beside Kafka, brokers need Read on this topic, otherwise ClusterAction"
 
 # Sends a request in a version to a broker. Raises BrokerUnreachableError, also after a time-out.
-Send = Callable[[int, FetchRequest, int], Awaitable[FetchResponse]]
+type Send = Callable[[int, FetchRequest, int], Awaitable[FetchResponse]]
 
 
 class Poll(NamedTuple):
@@ -57,7 +58,7 @@ class Hold(NamedTuple):
 
 
 class TombstoneGuard:
-    def __init__(self, context: "CoreContext", send: Send, has_controller: Callable[[], bool]) -> None:
+    def __init__(self, context: CoreContext, send: Send, has_controller: Callable[[], bool]) -> None:
         self._context = context
         self._send = send
         self._has_controller = has_controller
@@ -122,8 +123,8 @@ class TombstoneGuard:
         silence = "its response lacks the partition"
         with isolated("asking broker %d for its high watermarks", peer):
             try:
-                for first in range(0, len(polls), PARTITIONS_PER_REQUEST):
-                    request = _request(polls[first : first + PARTITIONS_PER_REQUEST])
+                for some in batched(polls, PARTITIONS_PER_REQUEST):
+                    request = _request(some)
                     for topic in (await self._send(peer, request, FETCH_VERSION)).responses:
                         results.update(((topic.topic_id, each.partition_index), each) for each in topic.partitions)
             except (BrokerUnreachableError, InvalidRequestError) as error:
@@ -157,7 +158,7 @@ class TombstoneGuard:
                 )
 
 
-def _request(polls: list[Poll]) -> FetchRequest:
+def _request(polls: Iterable[Poll]) -> FetchRequest:
     topics: dict[bytes, list[FetchRequest.FetchPartition]] = {}
     for poll in polls:
         index, offset = poll.question.log.topic_partition.partition, poll.question.offset
@@ -165,7 +166,7 @@ def _request(polls: list[Poll]) -> FetchRequest:
     return FetchRequest(topics=[FetchRequest.FetchTopic(topic_id=id, partitions=parts) for id, parts in topics.items()])
 
 
-def _refusal(result: "FetchResponse.PartitionData", question: Question) -> str | None:
+def _refusal(result: FetchResponse.PartitionData, question: Question) -> str | None:
     if result.error_code == TopicAuthorizationError.code:
         return DENIED
     if result.error_code:

@@ -17,7 +17,7 @@ from kstore.server.time_slices import in_slices, run_slice
 MAX_MESSAGE_LENGTH = 1000
 
 # Work that ends with a response, or with a coroutine for one.
-ResponseSteps = Steps[Message | Coroutine[object, None, Message]]
+type ResponseSteps = Steps[Message | Coroutine[object, None, Message]]
 
 
 class ErrorFields(TypedDict, total=False):

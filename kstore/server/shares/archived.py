@@ -20,7 +20,7 @@ RETRY_S = 0.25
 DOWNLOAD_CHECK_S = 0.02
 
 
-def archive_with(partition: Partition, offset: int) -> "Archive | None":
+def archive_with(partition: Partition, offset: int) -> Archive | None:
     """The archive, if the offset may be in it."""
     archive = partition.archive
     if archive is None or max(offset, archive.start_offset) >= partition.log.log_start_offset:
@@ -28,7 +28,7 @@ def archive_with(partition: Partition, offset: int) -> "Archive | None":
     return archive
 
 
-def is_ready(archive: "Archive", offset: int, group: Hashable) -> bool:
+def is_ready(archive: Archive, offset: int, group: Hashable) -> bool:
     """True if a read has a result. Otherwise waiting fetches are woken when it has."""
     from kstore.server.remote.serving import should_respond
 
@@ -60,7 +60,7 @@ async def wait_for_epoch(partition: Partition, epoch: int) -> None:
         await wait_for_start(partition)
 
 
-async def find_timestamp(archive: "Archive", timestamp: int) -> TimestampAndOffset | None:
+async def find_timestamp(archive: Archive, timestamp: int) -> TimestampAndOffset | None:
     from kstore.server.remote.serving import search
 
     def search_tail(wait: bool) -> TimestampAndOffset | None:
@@ -73,7 +73,7 @@ async def find_timestamp(archive: "Archive", timestamp: int) -> TimestampAndOffs
         archive.check_current()
 
 
-async def read(archive: "Archive", offset: int, max_bytes: int) -> bytes:
+async def read(archive: Archive, offset: int, max_bytes: int) -> bytes:
     """Waits for the download. Raises KafkaError."""
     while (piece := archive.read(offset, max_bytes)) is None:
         await sleep(DOWNLOAD_CHECK_S)

@@ -75,7 +75,7 @@ async def write_letters(client: StateClient, configs: FreshConfigs, source: Sour
         letters, batch = found
         try:
             await _produce(client, destination, batch)
-        except (MessageTooLargeError, RecordListTooLargeError):
+        except MessageTooLargeError, RecordListTooLargeError:
             continue
         if bare := [each for each in letters if each.omission]:
             message = "%s: share group %r has written %d dead letters without a whole copy, first_offset=%d: %s"

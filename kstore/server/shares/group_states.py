@@ -97,7 +97,7 @@ class GroupAccess:
 
 
 class GroupStates:
-    def __init__(self, context: "CoreContext", groups: GroupCoordinator, client: StateClient) -> None:
+    def __init__(self, context: CoreContext, groups: GroupCoordinator, client: StateClient) -> None:
         self._context = context
         self._groups = groups
         self._client = client

@@ -13,7 +13,7 @@ from kstore.server.shares.state_client import StateClient
 
 LIST_OFFSETS_VERSION = 6
 
-EndOffsets = dict[TopicPartition, int | KafkaError]
+type EndOffsets = dict[TopicPartition, int | KafkaError]
 
 
 async def end_offsets(client: StateClient, partitions: Collection[TopicPartition]) -> EndOffsets:

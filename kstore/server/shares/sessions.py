@@ -41,7 +41,7 @@ class WaitingFetch(Protocol):
 
 
 class ShareSession:
-    def __init__(self, group: "LocalGroup", member_id: str, owner: int, connection: Connection) -> None:
+    def __init__(self, group: LocalGroup, member_id: str, owner: int, connection: Connection) -> None:
         self.group = group
         self.member_id = member_id
         self.owner = owner  # of its locks
@@ -77,7 +77,7 @@ class ShareSession:
 class LocalGroup:
     """The sessions and partitions of one group."""
 
-    def __init__(self, owner: "Sessions", group_id: str) -> None:
+    def __init__(self, owner: Sessions, group_id: str) -> None:
         self.group_id = group_id
         self.client, self.configs, self.counters = owner.client, owner.configs, owner.counters
         self.sessions: dict[str, ShareSession] = {}
@@ -143,7 +143,7 @@ class LocalGroup:
 
 
 class Sessions:
-    def __init__(self, context: "CoreContext", client: StateClient) -> None:
+    def __init__(self, context: CoreContext, client: StateClient) -> None:
         self.client = client
         self.configs = FreshConfigs(client)
         self.counters = ShareCounters()

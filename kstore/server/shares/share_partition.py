@@ -56,7 +56,7 @@ STOPPED_AFTER_MS = 5000
 # The status names the oldest unfinished record once it has had more deliveries than Kafka allows by default.
 USUAL_DELIVERIES = 5
 
-Acquired = tuple[list[Change] | None, bytes]
+type Acquired = tuple[list[Change] | None, bytes]
 
 
 class Phase(Enum):
@@ -81,7 +81,7 @@ class Readers(Hashable, Protocol):
 
     def update_settings(self) -> ShareSettings: ...
 
-    def on_change(self, share: "SharePartition") -> None:
+    def on_change(self, share: SharePartition) -> None:
         """The partition may have records for a waiting fetch, or has finished its work."""
 
 
@@ -296,7 +296,7 @@ class SharePartition:
         return acquired, b""
 
     def _acquire_archived(
-        self, archive: "Archive", demand: Demand, max_bytes: int, is_first: bool, now_ms: int
+        self, archive: Archive, demand: Demand, max_bytes: int, is_first: bool, now_ms: int
     ) -> Acquired | None:
         piece = archive.read(self.window.next_offset(), max_bytes, consumer=self._readers, min_one_batch=is_first)
         if piece is None:

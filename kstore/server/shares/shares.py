@@ -38,31 +38,31 @@ TOPIC = InternalTopic(
 
 
 class Shares(Coordinator["StateRunner"]):
-    def __init__(self, context: "CoreContext", groups: "GroupCoordinator") -> None:
+    def __init__(self, context: CoreContext, groups: GroupCoordinator) -> None:
         super().__init__(context, TOPIC, self._new_state_runner)
         self._groups = groups
         self.started_sessions: Sessions | None = None
 
-    def _new_state_runner(self, topic_partition: TopicPartition, leader_epoch: int) -> "StateRunner":
+    def _new_state_runner(self, topic_partition: TopicPartition, leader_epoch: int) -> StateRunner:
         from kstore.server.shares.state_runner import StateRunner
 
         return StateRunner(self._context, topic_partition, leader_epoch)
 
     @cached_property
-    def client(self) -> "StateClient":
+    def client(self) -> StateClient:
         from kstore.server.shares.state_client import StateClient
 
         return StateClient(self._context, self, self._context.other_brokers)
 
     @cached_property
-    def sessions(self) -> "Sessions":
+    def sessions(self) -> Sessions:
         from kstore.server.shares.sessions import Sessions
 
         self.started_sessions = Sessions(self._context, self.client)
         return self.started_sessions
 
     @cached_property
-    def group_states(self) -> "GroupStates":
+    def group_states(self) -> GroupStates:
         from kstore.server.shares.group_states import GroupStates
 
         return GroupStates(self._context, self._groups, self.client)

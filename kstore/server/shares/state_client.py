@@ -12,7 +12,7 @@ from asyncio.tasks import sleep
 from collections import deque
 from collections.abc import Callable, Mapping
 from functools import lru_cache
-from itertools import islice
+from itertools import batched
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.common.isolation import isolated, log_failure
@@ -57,7 +57,7 @@ TRANSIENT = (
     UnknownTopicOrPartitionError,
 )
 
-Result = ShareState | KafkaError
+type Result = ShareState | KafkaError
 
 _text_of = lru_cache(maxsize=1024)(ShareKey.__str__)
 
@@ -89,7 +89,7 @@ class Call:
 
     def __init__(
         self,
-        client: "StateClient",
+        client: StateClient,
         api: StateApi,
         key: ShareKey,
         given: ShareState,
@@ -115,7 +115,7 @@ class Call:
 
 class StateClient:
     def __init__(
-        self, context: "CoreContext", coordinator: Coordinator[StateRunner], others: "OtherBrokers | None"
+        self, context: CoreContext, coordinator: Coordinator[StateRunner], others: OtherBrokers | None
     ) -> None:
         self.context = context
         self.coordinator = coordinator
@@ -135,7 +135,7 @@ class StateClient:
         async with self._turn:
             await sleep(0)
 
-    def ask(self, api: StateApi, key: ShareKey, given: ShareState) -> "asyncio.Future[ShareState]":
+    def ask(self, api: StateApi, key: ShareKey, given: ShareState) -> asyncio.Future[ShareState]:
         """Raises KafkaError when it is awaited."""
         reply = Reply()
         self.send(Call(self, api, key, given, reply.complete))
@@ -143,8 +143,8 @@ class StateClient:
 
     async def ask_all(self, api: StateApi, given: Mapping[ShareKey, ShareState]) -> dict[ShareKey, ShareState]:
         """Raises the first KafkaError, when no request is under way any more."""
-        found, keys = {}, iter(given)
-        while some := list(islice(keys, KEYS_AT_ONCE)):
+        found = {}
+        for some in batched(given, KEYS_AT_ONCE):
             results = await asyncio.gather(*(self.ask(api, key, given[key]) for key in some), return_exceptions=True)
             for key, result in zip(some, results, strict=True):
                 if isinstance(result, BaseException):

@@ -23,7 +23,7 @@ rarely = RateLimitedLogger(log)
 
 
 class StateRunner(ShardRunner[StateShard]):
-    def __init__(self, context: "CoreContext", topic_partition: TopicPartition, leader_epoch: int) -> None:
+    def __init__(self, context: CoreContext, topic_partition: TopicPartition, leader_epoch: int) -> None:
         config = context.config
         cleaning = StateConfig(
             updates_per_snapshot=config.share_coordinator_snapshot_update_records_per_snapshot,

@@ -36,9 +36,9 @@ class Addition:
 
     def __init__(
         self,
-        config: "ServerConfig",
+        config: ServerConfig,
         coordinator: Coordinator[Any],
-        others: "OtherBrokers | None",
+        others: OtherBrokers | None,
         transactional_id: str,
         producer: ProducerEpoch,
         partitions: Collection[Partition],
@@ -100,7 +100,7 @@ class Addition:
         """For batches that have to wait. The log may forget a marker during a long wait, so they are verified again."""
         self._markers_before = {}
 
-    async def _ask(self, others: "OtherBrokers") -> KafkaError | None:
+    async def _ask(self, others: OtherBrokers) -> KafkaError | None:
         """Lets the coordinator on another broker add the partitions."""
         index = self._coordinator.partition_for(self._transactional_id)
         markers = {each: last_marker(each, self._producer) for each in self._replicas}

@@ -1,7 +1,7 @@
 """Appends the marker that ends a transaction to partitions of this broker, including those of groups."""
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 from kstore.coordinator.transaction.partition_set import PartitionSet
 from kstore.coordinator.writes import Marker
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
     from kstore.server.groups.group_coordinator import GroupCoordinator
 
-MarkerErrors = dict[TopicPartition, KafkaError]
+type MarkerErrors = dict[TopicPartition, KafkaError]
 
 
 class MarkerAppends(MarkerAppendsCore):
@@ -29,8 +29,8 @@ class MarkerAppends(MarkerAppendsCore):
 
     def __init__(
         self,
-        context: "CoreContext",
-        groups: "GroupCoordinator",
+        context: CoreContext,
+        groups: GroupCoordinator,
         marker: Marker,
         partitions: PartitionSet,
         on_results: Callable[[PartitionSet, MarkerErrors], object],
@@ -38,6 +38,7 @@ class MarkerAppends(MarkerAppendsCore):
         super().__init__(context, marker, partitions, on_results)
         self._groups = groups
 
+    @override
     def append_in_group(self, key: TopicPartition) -> None:
         """The group coordinator writes this marker, because it also commits or drops the offsets."""
         self._groups.end_transaction(key.partition, self.marker, GroupCoordinatorResponse(self, key))

@@ -60,7 +60,7 @@ FILE_TIME_SLACK_MS = 1000
 class StoredMarkers:
     """The `EarlierMarkers` of open records. The methods raise KafkaError and OSError."""
 
-    def __init__(self, context: "CoreContext", records: OpenRecords) -> None:
+    def __init__(self, context: CoreContext, records: OpenRecords) -> None:
         self._context = context
         self._records = records
 
@@ -110,7 +110,7 @@ class StoredMarkers:
 class MarkerRepair:
     """One for all shards of a broker."""
 
-    def __init__(self, context: "CoreContext", groups: "GroupCoordinator") -> None:
+    def __init__(self, context: CoreContext, groups: GroupCoordinator) -> None:
         self._context = context
         self._groups = groups
         # Producer id -> partitions. One search serves all shards, because only records from before the start count.
@@ -201,7 +201,7 @@ class MarkerRepair:
 
 
 async def _batches(
-    context: "CoreContext", key: TopicPartition, offset: int, end_offset: int
+    context: CoreContext, key: TopicPartition, offset: int, end_offset: int
 ) -> AsyncIterator[RecordBatch]:
     """The intact batches from `offset` on that begin before `end_offset`.
 
@@ -216,7 +216,7 @@ async def _batches(
             await slices.give_way()
 
 
-def _log_of(context: "CoreContext", key: TopicPartition) -> PartitionLog:
+def _log_of(context: CoreContext, key: TopicPartition) -> PartitionLog:
     stored = context.replicas.logs.logs.get(key)
     if stored is None:
         raise KafkaStorageError(f"{key} is deleted or offline")

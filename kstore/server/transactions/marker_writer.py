@@ -60,7 +60,7 @@ class EndedTransaction(NamedTuple):
         markers = self.markers
         return Marker(markers.producer, self.runner.leader_epoch, markers.is_commit, markers.version)
 
-    def only(self, partitions: PartitionSet) -> "EndedTransaction":
+    def only(self, partitions: PartitionSet) -> EndedTransaction:
         return EndedTransaction(self.runner, self.markers, partitions)
 
 
@@ -71,7 +71,7 @@ class MarkerWriter:
     responses first, and each other broker gets one request for all of them.
     """
 
-    def __init__(self, context: "CoreContext", groups: "GroupCoordinator", others: "OtherBrokers | None") -> None:
+    def __init__(self, context: CoreContext, groups: GroupCoordinator, others: OtherBrokers | None) -> None:
         self._context = context
         self._groups = groups
         self._other_brokers = others
@@ -143,7 +143,7 @@ class MarkerWriter:
             self._append(ended, marker._replace(producer=fencing, is_commit=False), PartitionSet([key]))
         self._append(ended, marker, partitions)
 
-    def _write_to_others(self, others: "OtherBrokers", by_leader: dict[int, list[EndedTransaction]]) -> None:
+    def _write_to_others(self, others: OtherBrokers, by_leader: dict[int, list[EndedTransaction]]) -> None:
         for leader, parts in by_leader.items():
             if leader == NO_LEADER:
                 self._context.start_task(self._skip_deleted(others, parts))
@@ -160,7 +160,7 @@ class MarkerWriter:
 
         MarkerAppends(self._context, self._groups, marker, partitions, on_results).start()
 
-    async def _send(self, others: "OtherBrokers", leader: int, parts: list[EndedTransaction]) -> None:
+    async def _send(self, others: OtherBrokers, leader: int, parts: list[EndedTransaction]) -> None:
         request = WriteTxnMarkersRequest(markers=[encode_marker(each) for each in parts])
         try:
             version = 2 if self._context.topics.image.metadata_version >= MARKERS_2_FROM else 1
@@ -185,7 +185,7 @@ class MarkerWriter:
             self._guard(each, report)
         self._context.effects.end_turn()
 
-    async def _skip_deleted(self, others: "OtherBrokers", parts: list[EndedTransaction]) -> None:
+    async def _skip_deleted(self, others: OtherBrokers, parts: list[EndedTransaction]) -> None:
         """Handles partitions without a known leader: skips the deleted ones, and retries the others, which this broker
         may not know yet."""
         deleted: set[TopicPartition] = set()

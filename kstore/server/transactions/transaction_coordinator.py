@@ -38,7 +38,7 @@ TOPIC = InternalTopic(
 
 
 class TransactionCoordinator(Coordinator["TransactionRunner"]):
-    def __init__(self, context: "CoreContext", groups: "GroupCoordinator") -> None:
+    def __init__(self, context: CoreContext, groups: GroupCoordinator) -> None:
         super().__init__(context, TOPIC, self._new_transaction_runner)
         self.marker_connections = MarkerConnections()
         self.verification_failures = 0
@@ -47,7 +47,7 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
         self._stored: StoredProducers | None = None
         self._repair: MarkerRepair | None = None
 
-    def _new_transaction_runner(self, topic_partition: TopicPartition, leader_epoch: int) -> "TransactionRunner":
+    def _new_transaction_runner(self, topic_partition: TopicPartition, leader_epoch: int) -> TransactionRunner:
         # Most brokers have no transactions. The modules are imported with the first one.
         from kstore.server.transactions.marker_repair import MarkerRepair
         from kstore.server.transactions.marker_writer import MarkerWriter
@@ -63,7 +63,7 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
             self._context, self._markers, self._stored, topic_partition, leader_epoch, self._repair
         )
 
-    def listed(self) -> "Iterator[tuple[str, TransactionMetadata]]":
+    def listed(self) -> Iterator[tuple[str, TransactionMetadata]]:
         """All transactional ids, for a caller that may pause. Raises KafkaError if a partition is being loaded."""
         for runner in list(self._runners.values()):
             yield from runner.shard.listed()
@@ -72,11 +72,11 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
         self,
         partition: Partition,
         transactional_id: str,
-        producer: "ProducerEpoch",
-        addition: "Addition | None",
+        producer: ProducerEpoch,
+        addition: Addition | None,
         *,
         knows_abortable: bool,
-    ) -> "Verification | None":
+    ) -> Verification | None:
         """Checks that the partition belongs to the producer's transaction, and raises KafkaError if not. If another
         broker has to be asked, it returns what `ask_other_coordinator` takes. `addition` is from the same request."""
         if (
@@ -101,7 +101,7 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
             raise
         return None
 
-    async def ask_other_coordinator(self, transactional_id: str, verifications: "Sequence[Verification]") -> None:
+    async def ask_other_coordinator(self, transactional_id: str, verifications: Sequence[Verification]) -> None:
         """Asks the coordinator on another broker.
 
         After this, `Verification.check` tells whether the partition belongs to the transaction.
@@ -119,8 +119,8 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
         return () if runner is None else runner.shard.added_partitions(transactional_id, producer)
 
     def add_partitions(
-        self, transactional_id: str, producer: "ProducerEpoch", partitions: Collection[Partition]
-    ) -> "Addition | None":
+        self, transactional_id: str, producer: ProducerEpoch, partitions: Collection[Partition]
+    ) -> Addition | None:
         """Adds those partitions to the transaction that have none of its records yet. None if there are none."""
         new = [each for each in partitions if not has_begun(each, producer)]
         if not new:
@@ -130,7 +130,7 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
         return Addition(self._context.config, self, self._context.other_brokers, transactional_id, producer, new)
 
 
-def has_begun(partition: Partition, producer: "ProducerEpoch") -> bool:
+def has_begun(partition: Partition, producer: ProducerEpoch) -> bool:
     """True if the partition has records of the producer's transaction. Also true if the log has a higher epoch, because
     it refuses the batch then."""
     state = partition.log.producer_state

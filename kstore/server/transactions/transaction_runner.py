@@ -2,7 +2,7 @@
 
 import logging
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 from kstore.cluster.image import TRANSACTION_VERSION
 from kstore.coordinator.transaction.config import TransactionConfig
@@ -26,7 +26,7 @@ log = logging.getLogger(__name__)
 NO_COMPRESSION = 0
 
 
-def transaction_config(config: "ServerConfig") -> TransactionConfig:
+def transaction_config(config: ServerConfig) -> TransactionConfig:
     return TransactionConfig(
         max_timeout_ms=config.transaction_max_timeout_ms,
         timeout_check_interval_ms=config.transaction_abort_timed_out_transaction_cleanup_interval_ms,
@@ -42,7 +42,7 @@ def is_committed(partition: Partition) -> bool:
 class TransactionRunner(ShardRunner[TransactionShard]):
     def __init__(
         self,
-        context: "CoreContext",
+        context: CoreContext,
         markers: MarkerWriter,
         stored: StoredProducers | None,
         topic_partition: TopicPartition,
@@ -94,6 +94,7 @@ class TransactionRunner(ShardRunner[TransactionShard]):
             DelayedRequest({key: partition.log.log_end_offset}, check_again), timeout_ms=TIMEOUT_MS
         )
 
+    @override
     def write_markers(self, markers: Sequence[Markers]) -> None:
         for each in markers:
             self._markers.write(self, each)

@@ -107,7 +107,7 @@ class Verification:
             raise client_error(error_of(code, message), knows_abortable=self._knows_abortable)
 
 
-async def ask(others: "OtherBrokers", coordinator: TopicPartition, verifications: Sequence[Verification]) -> None:
+async def ask(others: OtherBrokers, coordinator: TopicPartition, verifications: Sequence[Verification]) -> None:
     """Asks the leader of `coordinator` about all partitions of one transactional id at once."""
     by_producer: dict[ProducerEpoch, list[Verification]] = {}
     for each in verifications:
@@ -121,7 +121,7 @@ async def ask(others: "OtherBrokers", coordinator: TopicPartition, verifications
             group = not_attempted if len(not_attempted) < len(group) else []
 
 
-async def _ask_about(others: "OtherBrokers", coordinator: TopicPartition, group: list[Verification]) -> None:
+async def _ask_about(others: OtherBrokers, coordinator: TopicPartition, group: list[Verification]) -> None:
     keys = [each.partition.topic_partition for each in group]
     try:
         codes = await others.add_partitions(

@@ -16,7 +16,7 @@ THREADS = 8
 PIECE = 8
 
 # Looks everything up, waiting for the disk or not, and returns what is still missing.
-Attempt = Callable[[bool], Sequence[Warmup | None]]
+type Attempt = Callable[[bool], Sequence[Warmup | None]]
 
 
 class ColdReads(LazyThreads):

@@ -13,7 +13,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from kstore.clock import Clock
 from kstore.common.isolation import log_failure
@@ -31,10 +31,8 @@ COST_WEIGHT = 0.25
 # Starts may catch up by this time, because timers are late.
 CATCH_UP_S = 0.002
 
-Result = TypeVar("Result")
 
-
-def resolve(future: "asyncio.Future[Result]", result: Result) -> None:
+def resolve[Result](future: asyncio.Future[Result], result: Result) -> None:
     if not future.done():
         future.set_result(result)
 

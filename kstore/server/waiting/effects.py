@@ -4,7 +4,7 @@ Appends and high watermarks are collected until the end of the turn (`EffectsCor
 """
 
 from collections.abc import Callable, Mapping
-from typing import Protocol
+from typing import Protocol, override
 
 from kstore.model import TopicPartition
 from kstore.replica.effects import (
@@ -63,6 +63,7 @@ class Effects(EffectsCore):
         # Tiered storage sees each effect before a waiting request does.
         self.observer: Callable[[Effect], None] | None = None
 
+    @override
     def dispatch(self, effect: Effect) -> None:
         if self.observer is not None:
             self.observer(effect)

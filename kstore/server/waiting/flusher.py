@@ -11,6 +11,7 @@ import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from functools import partial
+from typing import override
 
 from kstore._native.log.flush import Scope
 from kstore.clock import Clock
@@ -25,9 +26,9 @@ from kstore.server.waiting.disk_threads import DiskThreads, DiskWork, resolve
 from kstore.server.waiting.effects import Effects
 from kstore.server.waiting.flusher_core import FlusherCore, FlushRequest
 
-OnWritable = Callable[[KafkaError | None], object]
+type OnWritable = Callable[[KafkaError | None], object]
 
-Waiters = list[tuple[FlushRequest, Partition]]
+type Waiters = list[tuple[FlushRequest, Partition]]
 
 
 class Flusher(FlusherCore):
@@ -158,9 +159,11 @@ class Flusher(FlusherCore):
 
     # --- errors ---
 
+    @override
     def _exception_of(self, failure: BaseException) -> Exception:
         return failure if isinstance(failure, Exception) else KafkaStorageError("the broker is stopping")
 
+    @override
     def _kafka_error(self, log: PartitionLog, error: Exception) -> KafkaError:
         """The error for the client. An unexpected one is logged, and does not stop the flushes of other partitions."""
         if isinstance(error, KafkaError):

@@ -47,7 +47,7 @@ LANES = 4
 LOGS_PER_STEP = 4
 ROUND_POLL_S = LANE_POLL_S = 0.01
 
-StartTask = Callable[[Coroutine[object, None, None]], object]
+type StartTask = Callable[[Coroutine[object, None, None]], object]
 
 
 class JournalKeeper:

@@ -36,7 +36,7 @@ class DeletePurgatory(native.Purgatory):
     `low_watermark` returns the one of a partition, or raises if this broker is no longer the leader.
     """
 
-    def __init__(self, timers: "native.AnyTimers", low_watermark: Callable[[TopicPartition], int]) -> None:
+    def __init__(self, timers: native.AnyTimers, low_watermark: Callable[[TopicPartition], int]) -> None:
         super().__init__(timers)
         self._low_watermark = low_watermark
 

@@ -6,9 +6,7 @@ process. So the modules of these classes must not import the broker before a for
 
 import functools
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, ClassVar, Protocol, TypeVar, cast
-
-Method = TypeVar("Method", bound=Callable[..., object])
+from typing import TYPE_CHECKING, Any, ClassVar, Protocol, cast
 
 
 class Remote(Protocol):
@@ -38,7 +36,7 @@ class Forwarding:
                 super().__setattr__(name, value)
 
 
-def forwarded(method: Method) -> Method:
+def forwarded[Method: Callable[..., object]](method: Method) -> Method:
     """Makes a stand-in run the method in the child. For a property, write it below `@property`."""
 
     @functools.wraps(method)

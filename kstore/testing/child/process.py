@@ -145,7 +145,7 @@ class Child:
         self._idle.append(channel)
         return response
 
-    def _new_channel(self, purpose: bytes) -> "Channel":
+    def _new_channel(self, purpose: bytes) -> Channel:
         from kstore.testing.child.channel import Channel
 
         ours, theirs = _socket_pair()
@@ -161,7 +161,7 @@ class Child:
             ours.close()
             theirs.close()
 
-    def _set_levels(self, levels: "Levels") -> None:
+    def _set_levels(self, levels: Levels) -> None:
         if not self.is_inherited:
             with suppress(EOFError):
                 self._exchange((SERVICE, "set_levels", (levels,), {}))

@@ -58,7 +58,7 @@ class Service:
             response = self._respond(channel)
             try:
                 channel.send(response)
-            except (PicklingError, TypeError, AttributeError):
+            except PicklingError, TypeError, AttributeError:
                 channel.send((ERROR, TypeError(f"the brokers' process cannot send {response!r:.1000}"), None))
 
     def _respond(self, channel: Channel) -> object:

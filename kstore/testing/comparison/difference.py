@@ -49,7 +49,7 @@ def _unordered_changes(expected: list[str], found: list[str]) -> Iterator[str]:
 
 
 def _without_matchers(
-    expected: Sequence[TopicRecord], found: Sequence[TopicRecord], line_of: "LineFormat", *, ordered: bool
+    expected: Sequence[TopicRecord], found: Sequence[TopicRecord], line_of: LineFormat, *, ordered: bool
 ) -> list[TopicRecord]:
     """Each record with a matcher gets the fields of its partner. A record without a partner keeps its matchers."""
     loose = [index for index, record in enumerate(expected) if has_matcher(plain(record))]

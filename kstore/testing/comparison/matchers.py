@@ -48,7 +48,7 @@ def fits(wanted: object, found: object) -> bool:
     if isinstance(wanted, dict) and isinstance(found, dict):
         return wanted.keys() == found.keys() and all(fits(each, found[key]) for key, each in wanted.items())
     if isinstance(wanted, list) and isinstance(found, list):
-        return len(wanted) == len(found) and all(map(fits, wanted, found))
+        return len(wanted) == len(found) and all(map(fits, wanted, found, strict=True))
     if isinstance(wanted, JSON_TYPES) and isinstance(wanted, bool) != isinstance(found, bool):
         return False
     return bool(wanted == found)

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 class Faults(Forwarding):
     """Injects faults into a broker or a cluster. Use it through their attribute `faults`."""
 
-    def __init__(self, nodes: "Nodes", fault_list: FaultList) -> None:
+    def __init__(self, nodes: Nodes, fault_list: FaultList) -> None:
         self._nodes = nodes
         self._list = fault_list
         self._done: Counter[str] = Counter()
@@ -177,7 +177,7 @@ class Faults(Forwarding):
             close_connections(node, self._list.is_holding_up)
 
 
-def end_waiting_fetches(node: "Node") -> None:
+def end_waiting_fetches(node: Node) -> None:
     """Sends their empty responses now, because they would otherwise carry the next records past a new fault."""
 
     def end() -> None:
@@ -187,7 +187,7 @@ def end_waiting_fetches(node: "Node") -> None:
     node.host.call_locked(end)
 
 
-def close_connections(node: "Node", is_selected: "Callable[[Connection], bool]") -> int:
+def close_connections(node: Node, is_selected: Callable[[Connection], bool]) -> int:
     def close() -> int:
         connections = node.host.app.listeners.connections
         selected = [each for each in connections if each.listener_name != BROKER_LISTENER and is_selected(each)]

@@ -142,7 +142,7 @@ class Fault(Forwarding):
         # Every client begins with these two, and they would use up the fault.
         return self.selector.times is None or api_key not in (Api.API_VERSIONS, Api.METADATA)
 
-    def matches_header(self, request: "DecodedRequest") -> bool:
+    def matches_header(self, request: DecodedRequest) -> bool:
         return (
             self.matches_api(request.header.api_key)
             and self.selector.client_id in (None, request.header.client_id)
@@ -169,10 +169,10 @@ class FaultList:
         self.unfinished: set[Request] = set()
         self._lock = threading.Lock()
 
-    def is_holding_up(self, connection: "Connection") -> bool:
+    def is_holding_up(self, connection: Connection) -> bool:
         return any(request.connection is connection for request in self.unfinished.copy())
 
-    def take(self, request: "DecodedRequest", matches: Callable[[Fault], bool]) -> Fault | None:
+    def take(self, request: DecodedRequest, matches: Callable[[Fault], bool]) -> Fault | None:
         """Counts the request for all faults that match it, and returns the oldest one that is due."""
         with self._lock:
             matching = [

@@ -20,7 +20,7 @@ from kstore.testing.settings import LOOPBACK
 MAX_BODY_BYTES = 64 * 1024
 TOO_LARGE = f"a body may have at most {MAX_BODY_BYTES} bytes"
 
-JsonResponse = tuple[HTTPStatus, Mapping[str, object]]
+type JsonResponse = tuple[HTTPStatus, Mapping[str, object]]
 
 
 class HttpRequest(NamedTuple):
@@ -29,7 +29,7 @@ class HttpRequest(NamedTuple):
     body: bytes
 
 
-Responder = Callable[[HttpRequest], JsonResponse]
+type Responder = Callable[[HttpRequest], JsonResponse]
 
 
 def json_server(listener: socket.socket, respond: Responder) -> BaseWSGIServer:

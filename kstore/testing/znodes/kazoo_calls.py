@@ -8,7 +8,7 @@ from kazoo.protocol.states import WatchedEvent
 
 from kstore.testing.znodes.tree import ANY_VERSION, Operation, parent_of
 
-Watcher = Callable[[WatchedEvent], None]
+type Watcher = Callable[[WatchedEvent], None]
 
 
 class Result:
@@ -22,7 +22,7 @@ class Result:
         self.exception: Exception | None = None
         self._links: list[Callable[[Result], None]] = []
 
-    def rawlink(self, callback: Callable[["Result"], None]) -> None:
+    def rawlink(self, callback: Callable[[Result], None]) -> None:
         if self.is_done:
             callback(self)
         else:
@@ -85,7 +85,7 @@ class KazooCalls(ABC):
         attempt()
         return whole
 
-    def transaction(self) -> "Transaction":
+    def transaction(self) -> Transaction:
         return Transaction(self._call)
 
 

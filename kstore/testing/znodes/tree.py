@@ -34,7 +34,7 @@ class Node:
         child_changes = 2 * self.next_number - count
         return ZnodeStat(self.created, self.modified, 0, 0, self.version, child_changes, 0, self.owner, size, count, 0)
 
-    def copy(self) -> "Node":
+    def copy(self) -> Node:
         node = copy.copy(self)
         node.children = dict(self.children)
         return node
@@ -49,7 +49,7 @@ class Operation(NamedTuple):
     sequential: bool = False
     watched: bool = False
     with_stat: bool = False
-    operations: "tuple[Operation, ...]" = ()
+    operations: tuple[Operation, ...] = ()
 
 
 class Change(NamedTuple):
@@ -80,7 +80,7 @@ class ZnodeTree:
         # (kind, path) -> session ids.
         self._watches: dict[tuple[str, str], dict[int, None]] = {}
 
-    def copy(self) -> "ZnodeTree":
+    def copy(self) -> ZnodeTree:
         """The same znodes, without sessions and watches."""
         tree = ZnodeTree()
         tree.nodes = {path: node.copy() for path, node in self.nodes.items()}

@@ -66,7 +66,7 @@ class NameServer:
 class Broker(KstoreServer):
     """Its name is `brokerN`, and all brokers have the same port, as pods do."""
 
-    def __init__(self, site: "Site", number: int, settings: dict[str, str]) -> None:
+    def __init__(self, site: Site, number: int, settings: dict[str, str]) -> None:
         checkout = os.environ.get("KSTORE_UNDER_TEST")
         environment = {"PYTHONPATH": checkout, "PYTHONSAFEPATH": "1"} if checkout else None
         super().__init__(site.directory / f"broker-{number}", port=PORT, overrides=settings, environment=environment)

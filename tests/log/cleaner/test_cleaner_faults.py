@@ -6,7 +6,7 @@ import errno
 import random
 import shutil
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -27,7 +27,6 @@ from tests.marks import amount, first_cases, slow
 
 pytestmark = pytest.mark.full
 
-Log = TypeVar("Log", bound=PartitionLog)
 DAY = 24 * 60 * 60 * 1000
 CONFIG = COMPACT._replace(segment_bytes=330, index_interval_bytes=1)
 
@@ -44,7 +43,7 @@ def dirty_log() -> MemoryLog:
     return make_dirty(MemoryLog.create(TP, CONFIG, now_ms=NOW))
 
 
-def make_dirty(log: Log) -> Log:
+def make_dirty[Log: PartitionLog](log: Log) -> Log:
     """Several segments, with a clean part, producers, an aborted transaction over two of them, and tombstones."""
     for number in range(8):
         write(log, [(b"k%d" % (number % 3), b"%d" % number)])

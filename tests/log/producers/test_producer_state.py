@@ -79,7 +79,7 @@ class Machine:
             self.state.complete(completed)
         return completed
 
-    def reload(self, end_offset: int, *, start_offset: int = 0, now_ms: int = NOW) -> "Machine":
+    def reload(self, end_offset: int, *, start_offset: int = 0, now_ms: int = NOW) -> Machine:
         machine = Machine(self.directory, expiration_ms=self.state.expiration_ms)
         machine.state.truncate_and_reload(start_offset, end_offset, now_ms)
         return machine

@@ -71,7 +71,7 @@ class BeingWritten:
         monkeypatch.setattr(checkpoint, "_lock", self.OwnersLock(self))
 
     class OwnersLock:
-        def __init__(self, being_written: "BeingWritten") -> None:
+        def __init__(self, being_written: BeingWritten) -> None:
             self.being_written = being_written
 
         def __enter__(self) -> None:

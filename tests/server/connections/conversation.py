@@ -45,7 +45,7 @@ class Kind(IntEnum):
 
 
 class Timer:
-    def __init__(self, timers: list["Timer"], callback: Callable[[], object]) -> None:
+    def __init__(self, timers: list[Timer], callback: Callable[[], object]) -> None:
         self._timers, self.callback = timers, callback
         timers.append(self)
 
@@ -60,7 +60,7 @@ class Job:
     def __init__(self, work: Callable[[], object]) -> None:
         self._work = work
 
-    def add_done_callback(self, callback: Callable[["Job"], object]) -> None:
+    def add_done_callback(self, callback: Callable[[Job], object]) -> None:
         self._on_done = callback
 
     def exception(self) -> None:

@@ -49,7 +49,7 @@ class BrokenSlice:
 class Peer:
     """One client, its connection, and the model of both."""
 
-    def __init__(self, broker: "SharedLoop", tls: TlsContexts | None) -> None:
+    def __init__(self, broker: SharedLoop, tls: TlsContexts | None) -> None:
         self.broker, self.random = broker, broker.random
         # The model: the checksum of each request, and the responses of the handled ones.
         self.requests: list[int] = []

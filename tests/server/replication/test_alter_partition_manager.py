@@ -40,7 +40,7 @@ class Leading:
 
 
 class Delivering:
-    def __init__(self, scene: "Scene") -> None:
+    def __init__(self, scene: Scene) -> None:
         self.scene = scene
 
     def deliver(self, effects: tuple) -> None:

@@ -15,7 +15,7 @@ class StoredArchive(NamedTuple):
     folder: str
 
     @classmethod
-    def of(cls, bucket: Bucket, cluster_id: str, key: TopicPartition, topic_id: bytes) -> "StoredArchive":
+    def of(cls, bucket: Bucket, cluster_id: str, key: TopicPartition, topic_id: bytes) -> StoredArchive:
         return cls(bucket, f"{cluster_id}/{key.topic}.{uuid_to_text(topic_id)}/{key.partition}")
 
     @property

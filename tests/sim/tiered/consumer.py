@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class TieredConsumer(Consumer):
-    world: "TieredWorld"
+    world: TieredWorld
 
     async def _poll(self) -> bool:
         """A response has only one block of the archive, so a consumer that is behind fetches again at once."""

@@ -16,7 +16,7 @@ LARGEST_RECORD_BYTES = 300
 
 
 class Deletions:
-    def __init__(self, world: "TieredWorld") -> None:
+    def __init__(self, world: TieredWorld) -> None:
         self._world = world
         self._allowed: Counter[TopicPartition] = Counter()
         self._most_uncommitted: Counter[TopicPartition] = Counter()

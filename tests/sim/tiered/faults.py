@@ -29,9 +29,9 @@ def _knows_of_release(log: PartitionLog) -> bool:
 
 
 class TieredFaults(Faults):
-    _world: "TieredWorld"
+    _world: TieredWorld
 
-    def __init__(self, world: "TieredWorld") -> None:
+    def __init__(self, world: TieredWorld) -> None:
         super().__init__(world)
         self._does |= dict.fromkeys(Trouble, self._trouble_store)
         self._does |= {"tiering on": self._switch, "tiering off": self._switch, "unclean election": self._elect_unclean}

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class ArchiveJudge:
-    def __init__(self, world: "TieredWorld") -> None:
+    def __init__(self, world: TieredWorld) -> None:
         self._world = world
         self._manifests: dict[StoredArchive, Manifest] = {}
         # The highest local start that any replica has had.

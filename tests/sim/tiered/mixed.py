@@ -46,7 +46,7 @@ def world_of(plan: Plan) -> TieredWorld:
 
 
 class MixedFaults(TieredFaults):
-    def __init__(self, world: "MixedWorld") -> None:
+    def __init__(self, world: MixedWorld) -> None:
         super().__init__(world)
         self._does |= {MOVE_FOLDERS: self._move_folders, ANY_OLDER_SETTINGS: self._restore_any}
         self._are_folders_away = False
@@ -89,7 +89,7 @@ class MixedFaults(TieredFaults):
 
 
 class RemovalJudge(ArchiveJudge):
-    def __init__(self, world: "MixedWorld") -> None:
+    def __init__(self, world: MixedWorld) -> None:
         super().__init__(world)
         # The end offset of each object of TOPIC that a manifest has listed. Other objects are leftovers of uploads.
         self._listed: dict[str, int] = {}

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from tests.sim.tiered.world import TieredWorld
 
 
-def unfinished_work(world: "TieredWorld") -> Iterator[str]:
+def unfinished_work(world: TieredWorld) -> Iterator[str]:
     if world.bucket.late_requests:
         yield "a request to the store is under way"
     for key in world.user_keys:
@@ -24,7 +24,7 @@ def unfinished_work(world: "TieredWorld") -> Iterator[str]:
                 yield f"{path} of a deleted topic is still there"
 
 
-def unfinished_work_on(world: "TieredWorld", key: TopicPartition) -> Iterator[str]:
+def unfinished_work_on(world: TieredWorld, key: TopicPartition) -> Iterator[str]:
     if (leader := world.leader_of(key)) is None:
         yield "there is no leader"
         return

@@ -4,7 +4,7 @@ import random
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from enum import StrEnum
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from kstore.client.stores.store import Listed, ObjectStore, Stored, StoreError, StoreFullError, SwapConflictError
 from kstore.model import LONG_MAX
@@ -14,7 +14,6 @@ from tests.sim.tiered.threads import block
 from tests.sim.world import World
 
 ADDRESS = "file:///simulated"
-Result = TypeVar("Result")
 
 
 class Trouble(StrEnum):
@@ -118,7 +117,7 @@ class SimStore(ObjectStore):
         slow = self._meets(Trouble.SLOW, method)
         block(0.001 + 0.02 * self._bucket.choose.random() + (slow.delay_s if slow else 0))
 
-    def _request(self, method: str, key: str, effect: Callable[[], Result]) -> Result:
+    def _request[Result](self, method: str, key: str, effect: Callable[[], Result]) -> Result:
         self._bucket.requests[key] += 1
         self._travel(method)
         if self._meets(Trouble.DOWN, method):

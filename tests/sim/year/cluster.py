@@ -44,7 +44,7 @@ PROPERTIES = {
 
 
 class AgingCluster(World):
-    def __init__(self, seed: int, story: Callable[["AgingCluster"], None]) -> None:
+    def __init__(self, seed: int, story: Callable[[AgingCluster], None]) -> None:
         self.choose = random.Random(f"year {seed}")
         super().__init__(Plan(seed, REPLICAS + 1, 1, 0, (), 0, ()), overrides=PROPERTIES)
         self.models: dict[TopicPartition, Model] = {}
@@ -147,7 +147,7 @@ class AgingCluster(World):
         yield
         self._held_cleaners.pop(broker.name).set()
 
-    def _run_in_thread(self, executor: object, function: Callable[..., Any], *args: Any) -> "asyncio.Future[Any]":
+    def _run_in_thread(self, executor: object, function: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:
         is_cleaning = isinstance(getattr(function, "__self__", None), CleaningWork)
         if not is_cleaning or (released := self._held_cleaners.get(repr(PROCESS.get()))) is None:
             return SimLoop.run_in_executor(self.loop, executor, function, *args)

@@ -86,7 +86,7 @@ def run_config(options: argparse.Namespace) -> int:
     return 0
 
 
-def _check_keys(survey: "Survey", options: argparse.Namespace, values: Mapping[str, str]) -> None:
+def _check_keys(survey: Survey, options: argparse.Namespace, values: Mapping[str, str]) -> None:
     """A broker stores any key without using it, so the command has to notice a slip."""
     from kstore.cli.inspection.configs import read_broker_config
     from kstore.cli.terminal.habits import did_you_mean
@@ -132,7 +132,7 @@ def _check_min_isr(client: ClusterClient, min_isr: int) -> None:
             warn_of_min_isr(topic, min_isr, replicas[topic])
 
 
-def _show(survey: "Survey", options: argparse.Namespace) -> None:
+def _show(survey: Survey, options: argparse.Namespace) -> None:
     """Shows the brokers that respond, even if others do not."""
     from kstore.cli.inspection.configs import DEFAULT, read_broker_config
 

@@ -67,7 +67,7 @@ def run_disks(options: argparse.Namespace) -> int:
     return FAILED if survey.notices else 0
 
 
-def _directory_rows(broker: int, disks: "Disks") -> list[JsonObject]:
+def _directory_rows(broker: int, disks: Disks) -> list[JsonObject]:
     counts, sizes = Counter(disks.current_paths.values()), Counter[str]()
     for key, path in disks.current_paths.items():
         sizes[path] += disks.replicas[key]
@@ -78,7 +78,7 @@ def _directory_rows(broker: int, disks: "Disks") -> list[JsonObject]:
     ]
 
 
-def _topic_rows(disks: Mapping[int, "Disks"]) -> list[JsonObject]:
+def _topic_rows(disks: Mapping[int, Disks]) -> list[JsonObject]:
     sizes: dict[str, Counter[str]] = {}
     for broker, own in sorted(disks.items()):
         for (topic, _), size in own.replicas.items():

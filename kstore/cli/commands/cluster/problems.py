@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 WIDTH = 100
 
 
-def print_problems(problems: "Problems", most: int | None) -> None:
+def print_problems(problems: Problems, most: int | None) -> None:
     for advice, rows in groupby(problems.rows[:most], key=lambda row: row["advice"]):
         for row in rows:
             print(f"{heading(row['title'], sys.stdout)}: {one_line(_describe(row))}")

@@ -219,7 +219,7 @@ def watch(options: argparse.Namespace) -> NoReturn:
             time.sleep(pause_s)
 
 
-def print_figures(figures: "Figures") -> None:
+def print_figures(figures: Figures) -> None:
     print_status(figures.status, SIZE_COLUMNS, WATCHED_ROWS)
     rate, lag = ("-" if value is None else f"{value:,.0f}" for value in (figures.rate, figures.known_lag))
     lag = lag if figures.lag == figures.known_lag else f"at least {lag}"

@@ -26,7 +26,7 @@ class Place(NamedTuple):
 
 
 class GroupOffsets:
-    def __init__(self, connection: Connection, consumer: "Consumer", group: str) -> None:
+    def __init__(self, connection: Connection, consumer: Consumer, group: str) -> None:
         self._connection = connection
         self._consumer = consumer
         self._group = group
@@ -35,7 +35,7 @@ class GroupOffsets:
         self._end_offsets: dict[Key, int] = {}
         self._stored: dict[Key, Place] = {}
 
-    def on_assigned(self, partitions: "list[TopicPartition]") -> None:
+    def on_assigned(self, partitions: list[TopicPartition]) -> None:
         """Starts the partitions without a committed offset at their beginning.
 
         `auto.offset.reset=earliest` would do that too, but it also skips the records that were deleted before the group
@@ -69,7 +69,7 @@ class GroupOffsets:
             f" records since then, run `{reset} TIME --execute` with the time of the loss"
         )
 
-    def on_record(self, key: Key, message: "Message") -> None:
+    def on_record(self, key: Key, message: Message) -> None:
         self._last_records[key] = message
 
     def on_end(self, key: Key, end_offset: int) -> None:

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from confluent_kafka import Consumer
 
 
-def find_hidden(connection: Connection, consumer: "Consumer", keys: Collection[Key]) -> dict[Key, range]:
+def find_hidden(connection: Connection, consumer: Consumer, keys: Collection[Key]) -> dict[Key, range]:
     """The ends are read first, so that a record that arrives meanwhile does not count."""
     with closing(connection.consumer(UNCOMMITTED_CONFIG)) as other:
         ends = offsets_at(connection, other, keys, LATEST_TIMESTAMP)
@@ -25,7 +25,7 @@ def find_hidden(connection: Connection, consumer: "Consumer", keys: Collection[K
     return {key: range(stable[key], ends[key]) for key in keys if stable[key] < ends[key]}
 
 
-def find_hidden_if_possible(connection: Connection, consumer: "Consumer", keys: Collection[Key]) -> dict[Key, range]:
+def find_hidden_if_possible(connection: Connection, consumer: Consumer, keys: Collection[Key]) -> dict[Key, range]:
     """Leaves out offline partitions, and waits for no failover. Empty if a leader does not respond."""
     without_failover = copy(connection)
     without_failover.failover_timeout = 0

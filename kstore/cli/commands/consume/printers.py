@@ -21,11 +21,11 @@ if TYPE_CHECKING:
     from confluent_kafka import Message
 
 # Takes a message, and the key and the value to show for it.
-PrintText = Callable[["Message", bytes | None, bytes | None], None]
+type PrintText = Callable[[Message, bytes | None, bytes | None], None]
 
 ESCAPES = {"\\n": b"\n", "\\t": b"\t", "\\r": b"\r", "\\0": b"\0", "\\\\": b"\\", "%%": b"%"}
 # The placeholders of kcat, and rpk's for the value and the date.
-FIELDS: "dict[str, Callable[[Message], bytes]]" = {
+FIELDS: dict[str, Callable[[Message], bytes]] = {
     "%t": lambda message: message.topic().encode(),
     "%p": lambda message: b"%d" % message.partition(),
     "%o": lambda message: b"%d" % message.offset(),
@@ -40,7 +40,7 @@ FIELDS: "dict[str, Callable[[Message], bytes]]" = {
 PLACEHOLDERS = (*FIELDS, "%k", "%s", "%v")
 
 
-def printer(options: argparse.Namespace, decoding: Decoding) -> "Callable[[Message], None]":
+def printer(options: argparse.Namespace, decoding: Decoding) -> Callable[[Message], None]:
     """Only text in a terminal is decoded without an option, because programs read all other output."""
     is_asked = should_decode(options)
     if options.json:
@@ -49,7 +49,7 @@ def printer(options: argparse.Namespace, decoding: Decoding) -> "Callable[[Messa
     if not is_asked and not sys.stdout.isatty():
         return lambda message: print_text(message, message.key(), message.value())
 
-    def print_decoded(message: "Message") -> None:
+    def print_decoded(message: Message) -> None:
         decode, record = decoding.of_partition(message.topic(), message.partition()), record_of(message)
         key, value = (shown_bytes(decode(record, part), names_schema=not is_asked) for part in PARTS)
         print_text(message, key, value)
@@ -88,10 +88,10 @@ class FormatPrinter:
             raise UsageError(f"--format: {text!r} has no placeholder; {hint}")
         self._is_terminal = sys.stdout.isatty()
 
-    def __call__(self, message: "Message", key: bytes | None, value: bytes | None) -> None:
+    def __call__(self, message: Message, key: bytes | None, value: bytes | None) -> None:
         sys.stdout.buffer.write(b"".join(self._bytes_of(part, message, key, value) for part in self._parts))
 
-    def _bytes_of(self, part: bytes | str, message: "Message", key: bytes | None, value: bytes | None) -> bytes:
+    def _bytes_of(self, part: bytes | str, message: Message, key: bytes | None, value: bytes | None) -> bytes:
         if isinstance(part, bytes):
             return part
         data = FIELDS[part](message) if part in FIELDS else (key if part == "%k" else value) or b""
@@ -103,7 +103,7 @@ class BytesPrinter:
         self._with_keys = with_keys
         self._out = getattr(sys.stdout, "buffer", None)
 
-    def __call__(self, message: "Message", key: bytes | None, value: bytes | None) -> None:
+    def __call__(self, message: Message, key: bytes | None, value: bytes | None) -> None:
         line = value or b""
         if self._with_keys:
             line = (key or b"") + b"\t" + line
@@ -117,7 +117,7 @@ class TextPrinter:
     def __init__(self, *, with_keys: bool) -> None:
         self._with_keys = with_keys
 
-    def __call__(self, message: "Message", key: bytes | None, value: bytes | None) -> None:
+    def __call__(self, message: Message, key: bytes | None, value: bytes | None) -> None:
         text = plain_text(value)
         sys.stdout.write(f"{plain_text(key)}\t{text}\n" if self._with_keys else f"{text}\n")
 
@@ -126,7 +126,7 @@ def plain_text(data: bytes | None) -> str:
     return terminal_text((data or b"").decode("utf-8", "backslashreplace"))
 
 
-def print_message_json(decoding: Decoding | None, message: "Message") -> None:
+def print_message_json(decoding: Decoding | None, message: Message) -> None:
     kind, timestamp = message.timestamp()
     row: JsonObject = {
         "topic": message.topic(),
@@ -139,7 +139,7 @@ def print_message_json(decoding: Decoding | None, message: "Message") -> None:
     sys.stdout.write(json_line(row, record_of(message), decode))
 
 
-def print_message_verbose(message: "Message", key: bytes | None, value: bytes | None) -> None:
+def print_message_verbose(message: Message, key: bytes | None, value: bytes | None) -> None:
     line = (
         f"{message.topic()}-{message.partition()} {message.offset()}  {timestamp_text(message.timestamp()[1])}"
         f"  key={bytes_text(key, True)}  value={bytes_text(value, True)}"

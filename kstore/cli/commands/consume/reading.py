@@ -36,17 +36,17 @@ DELIVERY_INTERVAL_S = 1.0
 LOST_PLACE = ("_AUTO_OFFSET_RESET", "_LOG_TRUNCATION")
 
 
-def selector(options: argparse.Namespace, decoding: Decoding) -> "Callable[[Message], bool] | None":
+def selector(options: argparse.Namespace, decoding: Decoding) -> Callable[[Message], bool] | None:
     """None selects all. --grep alone searches the bytes, and the text for a terminal. Raises UsageError."""
     wanted = RecordFilter(options.grep and options.grep.search, options.key, options.field)
     if not wanted.has_conditions:
         return None
     as_text = Decoder("", None, TEXT, TEXT).decode
 
-    def is_match_of_bytes(message: "Message") -> bool:
+    def is_match_of_bytes(message: Message) -> bool:
         return wanted.is_match(record_of(message), as_text)
 
-    def is_match_when_decoded(message: "Message") -> bool:
+    def is_match_when_decoded(message: Message) -> bool:
         return wanted.is_match(record_of(message), decoding.of_partition(message.topic(), message.partition()))
 
     if should_decode(options) or options.key is not None or options.field:
@@ -62,10 +62,10 @@ class Reading:
     def __init__(
         self,
         connection: Connection,
-        consumer: "Consumer",
+        consumer: Consumer,
         options: argparse.Namespace,
-        print_record: "Callable[[Message], None]",
-        is_wanted: "Callable[[Message], bool] | None",
+        print_record: Callable[[Message], None],
+        is_wanted: Callable[[Message], bool] | None,
         offsets: GroupOffsets | None,
     ) -> None:
         self._connection = connection
@@ -155,12 +155,12 @@ class Reading:
         self._start(set(self._chosen) - self._postponed)
         self._consumer.subscribe(self._options.topics, on_assign=self._assigned, on_revoke=self._revoked)
 
-    def _assigned(self, consumer: "Consumer", partitions: "list[TopicPartition]") -> None:
+    def _assigned(self, consumer: Consumer, partitions: list[TopicPartition]) -> None:
         self._partitions.update((found.topic, found.partition) for found in partitions)
         if self._offsets is not None:
             self._offsets.on_assigned(partitions)
 
-    def _revoked(self, consumer: "Consumer", partitions: "list[TopicPartition]") -> None:
+    def _revoked(self, consumer: Consumer, partitions: list[TopicPartition]) -> None:
         self._deliver()  # Otherwise the next owner would print these records again.
         gone = {(found.topic, found.partition) for found in partitions}
         self._partitions -= gone
@@ -175,7 +175,7 @@ class Reading:
                     self._print_batch(messages)
                 self._deliver()
                 signals.raise_held()
-            except (CommandError, KeyboardInterrupt):
+            except CommandError, KeyboardInterrupt:
                 with suppress(BrokenPipeError):
                     self._deliver()
                 raise
@@ -184,13 +184,13 @@ class Reading:
         if self._left != 0 and (hidden := self._still_hidden()):
             warn_of_hidden(self._options, hidden)
 
-    def _batches(self) -> "Iterator[list[Message]]":
+    def _batches(self) -> Iterator[list[Message]]:
         while not self._is_done():
             yield (messages := self._reader.poll(BATCH if self._left is None else min(BATCH, self._left)))
             if not messages or self._postponed:
                 self._follow_leaders()
 
-    def _print_batch(self, messages: "list[Message]") -> None:
+    def _print_batch(self, messages: list[Message]) -> None:
         try:
             self._output.notice_reader()
             for message in messages:
@@ -247,7 +247,7 @@ class Reading:
     def _is_done(self) -> bool:
         return self._left == 0 or bool(self._partitions and self._done() >= self._partitions)
 
-    def _on_message(self, message: "Message") -> None:
+    def _on_message(self, message: Message) -> None:
         key = (message.topic(), message.partition())
         if key in self._finished:
             return
@@ -264,7 +264,7 @@ class Reading:
                 self._offsets.on_end(key, message.offset())
             self._on_position(key, message.offset())
 
-    def _on_record(self, key: Key, message: "Message") -> None:
+    def _on_record(self, key: Key, message: Message) -> None:
         offset = message.offset()
         is_late = self._until_ms is not None and message.timestamp()[1] >= self._until_ms
         if is_late:

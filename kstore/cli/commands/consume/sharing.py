@@ -34,7 +34,7 @@ REFUSED = {"start": "--from"} | {
 }
 
 
-def consume_shared(options: argparse.Namespace, print_record: "Callable[[Message], None]") -> int:
+def consume_shared(options: argparse.Namespace, print_record: Callable[[Message], None]) -> int:
     if given := [flag for name, flag in REFUSED.items() if getattr(options, name) not in (None, False, [])]:
         raise UsageError(f"--share-group takes the records that the group hands out: leave out {' and '.join(given)}")
     if options.exit_at_end:
@@ -81,7 +81,7 @@ def records_at_once(count: int | None) -> int:
 
 
 def print_next(
-    connection: Connection, consumer: "ShareConsumer", print_record: "Callable[[Message], None]", output: Output
+    connection: Connection, consumer: ShareConsumer, print_record: Callable[[Message], None], output: Output
 ) -> int:
     messages = list(consumer.poll(POLL_S))
     output.notice_reader()
@@ -95,7 +95,7 @@ def print_next(
     return len(messages)
 
 
-def commit_acknowledgements(connection: Connection, consumer: "ShareConsumer") -> bool:
+def commit_acknowledgements(connection: Connection, consumer: ShareConsumer) -> bool:
     """False if printed records were not accepted. Raises CommandError if later ones would be refused too."""
     errors = {place: error for place, error in consumer.commit_sync(connection.timeout).items() if error is not None}
     for place, error in errors.items():

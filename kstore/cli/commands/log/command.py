@@ -361,7 +361,7 @@ def kinds(text: str) -> tuple[str, ...]:
     return wanted
 
 
-def archives_of(options: argparse.Namespace, paths: list[str], *, has_local_topic: bool = False) -> "Archives | None":
+def archives_of(options: argparse.Namespace, paths: list[str], *, has_local_topic: bool = False) -> Archives | None:
     """None if the paths are local ones."""
     from kstore.embedded.paths.home import is_store_address
 

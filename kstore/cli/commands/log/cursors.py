@@ -25,7 +25,7 @@ COLUMNS = [
 ]
 
 
-def show_cursors(path: "str | Archives", files: list[str], *, as_json: bool) -> bool:
+def show_cursors(path: str | Archives, files: list[str], *, as_json: bool) -> bool:
     """False if a cursor cannot continue."""
     rows: list[Row] = []
     is_intact = True
@@ -42,7 +42,7 @@ def show_cursors(path: "str | Archives", files: list[str], *, as_json: bool) -> 
     return is_intact
 
 
-def seek(path: "str | Archives", name: str, target: int | str, *, executes: bool) -> None:
+def seek(path: str | Archives, name: str, target: int | str, *, executes: bool) -> None:
     """`target` is an offset, "start" or "end". Raises UsageError, KstoreError, OSError."""
     file, log = _find_cursor(path, name)
     offset, end_offset = range_from(log, target)
@@ -72,7 +72,7 @@ def _is_cursor(file: str) -> bool:
     return kind == CURSOR_MAGIC or (kind != QUEUE_MAGIC and file.endswith(SUFFIX))
 
 
-def _find_cursors(path: "str | Archives", files: list[str]) -> dict[str, ReadonlyLog]:
+def _find_cursors(path: str | Archives, files: list[str]) -> dict[str, ReadonlyLog]:
     """The logs by the files of their cursors: the ones in the directory, and `files`."""
     if isinstance(path, str):
         logs = find_logs(path)
@@ -93,7 +93,7 @@ def _find_cursors(path: "str | Archives", files: list[str]) -> dict[str, Readonl
     return cursors
 
 
-def _find_cursor(path: "str | Archives", name: str) -> tuple[str, ReadonlyLog]:
+def _find_cursor(path: str | Archives, name: str) -> tuple[str, ReadonlyLog]:
     """`name` is that of a cursor in the directory, or a file with a slash."""
     cursors = _find_cursors(path, [name] if os.sep in name else [])
     file = choose_file("cursor", str(path), name, {each: _name_of(each) for each in cursors})

@@ -198,7 +198,7 @@ class Dump:
                 return start if batch is not None and batch.is_crc_valid() and batch.base_offset <= first_offset else 0
             finally:
                 records.close()
-        except (KstoreError, OSError, ValueError):
+        except KstoreError, OSError, ValueError:
             return 0  # without a valid index, the whole file is read
 
     def _record_lines(self, file: LogFile, position: int, batch: RecordBatch) -> Iterator[str]:

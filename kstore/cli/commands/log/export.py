@@ -83,7 +83,7 @@ class ShownScan(Scan):
                 warn_of_open_transaction(f"{log.topic}-{log.partition}", hidden, None, producer_id)
 
 
-def export(options: argparse.Namespace, archives: "Archives | None" = None) -> None:
+def export(options: argparse.Namespace, archives: Archives | None = None) -> None:
     write = WRITERS[choose_format(options.format, options.output)]
     try:
         if archives is None:

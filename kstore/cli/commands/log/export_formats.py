@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
 # Takes the number of a partition.
-Decoders = Callable[[int], Decode]
+type Decoders = Callable[[int], Decode]
 
 CSV_HEADER = "partition,offset,timestamp,key,value,headers,key_base64,value_base64"
 # A spreadsheet runs a cell that begins like this.
@@ -62,7 +62,7 @@ def write_parquet(scan: Scan, out: BinaryIO, decoders: Decoders | None) -> int:
     return count
 
 
-def _decoded_batches(batches: "pa.RecordBatchReader", decoders: Decoders) -> "pa.RecordBatchReader":
+def _decoded_batches(batches: pa.RecordBatchReader, decoders: Decoders) -> pa.RecordBatchReader:
     """`key` and `value` become text, which is null for other bytes. The bytes move to `key_bytes` and `value_bytes`."""
     import pyarrow as pa
 
@@ -76,7 +76,7 @@ def _decoded_batches(batches: "pa.RecordBatchReader", decoders: Decoders) -> "pa
         texts = [each.text if each and (each.form or each.text.encode() == each.data) else None for each in contents]
         return [*texts, *_details(contents)]
 
-    def decoded(batch: "pa.RecordBatch") -> "pa.RecordBatch":
+    def decoded(batch: pa.RecordBatch) -> pa.RecordBatch:
         added = zip(*map(added_cells, batch.drop_columns("timestamp").to_pylist()), strict=True)
         return pa.record_batch([*batch.columns, *(pa.array(each, pa.string()) for each in added)], schema=schema)
 
@@ -97,7 +97,7 @@ def write_json_lines(scan: Scan, out: BinaryIO, decoders: Decoders | None) -> in
 
 
 def write_csv(scan: Scan, out: BinaryIO, decoders: Decoders | None) -> int:
-    """Null is an empty cell, and empty text is `""`. The module csv of Python 3.11 cannot tell them apart."""
+    """Null is an empty cell, and empty text is `""`. For that, the module csv would quote every other cell too."""
     is_terminal = out.isatty()
     header = ",".join([CSV_HEADER, *(DETAIL_FIELDS + CHECKSUM_FIELDS if decoders else ())])
     # Excel needs the byte order mark to recognize UTF-8.

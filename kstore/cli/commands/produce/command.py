@@ -210,7 +210,7 @@ def new_progress(options: argparse.Namespace) -> Progress:
         try:
             found = os.stat(sys.stdin.fileno() if name == "-" else name)
             sizes.append(found.st_size if stat.S_ISREG(found.st_mode) else None)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             sizes.append(None)  # reading reports the error
     is_shown = not is_typed(options) and not (options.json and sys.stdout.isatty())
     return Progress("producing", 0 if None in sizes else sum(filter(None, sizes)), enabled=is_shown)

@@ -53,7 +53,7 @@ class Sending:
     def __init__(
         self,
         connection: Connection,
-        producer: "Producer",
+        producer: Producer,
         options: argparse.Namespace,
         limits: Limits,
         signals: HeldSignals,
@@ -94,7 +94,7 @@ class Sending:
         """Names the first record that has failed, and the reason. Empty if none has."""
         return self._record_failure or self._producer_failure
 
-    def watch_leaders(self, metadata: "ClusterMetadata") -> None:
+    def watch_leaders(self, metadata: ClusterMetadata) -> None:
         numbers = metadata.topics[self._topic].partitions if self._topic in metadata.topics else ()
         self._keys = [(self._topic, each) for each in numbers if self._partition in (None, each)]
         self._offline.note(metadata, self._keys)
@@ -230,7 +230,7 @@ class Sending:
         detail = self._connection.last_error or "a very slow link needs a longer --timeout or a lower -X batch.size"
         return f"timed out, because no broker has acknowledged the record ({detail})"
 
-    def _delivered(self, number: int, error: "KafkaError | None", message: "Message") -> None:
+    def _delivered(self, number: int, error: KafkaError | None, message: Message) -> None:
         if error is not None:
             self._on_failure(self._unacknowledged[number], error, message)
             return
@@ -238,13 +238,13 @@ class Sending:
         if self._prints_results:
             print_json({"topic": message.topic(), "partition": message.partition(), "offset": message.offset()})
 
-    def _on_failure(self, place: Place, error: "KafkaError", message: "Message") -> None:
+    def _on_failure(self, place: Place, error: KafkaError, message: Message) -> None:
         self._refused += error.name() in REFUSALS
         if not self._record_failure and error.name() not in PURGED:
             self._record_failure = f"{place}: {self._topic}: {self._reason(error, (self._topic, message.partition()))}"
             self._producer.purge(in_flight=False, blocking=False)
 
-    def _reason(self, error: "KafkaError", key: Key) -> str:
+    def _reason(self, error: KafkaError, key: Key) -> str:
         if key in self._offline.since_s:
             return offline_text([key])
         if error.name() == "_MSG_TIMED_OUT":

@@ -32,7 +32,7 @@ class _Watched(io.RawIOBase):
     def readable(self) -> bool:
         return True
 
-    def readinto(self, buffer: "WriteableBuffer") -> int:
+    def readinto(self, buffer: WriteableBuffer) -> int:
         size = None
         while size is None:  # Another process may have taken the data from an input that does not block.
             if self._on_waiting():

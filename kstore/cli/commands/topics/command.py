@@ -179,7 +179,7 @@ def add_changes(group: Commands) -> None:
 # --- list, describe ---
 
 
-def connect(options: argparse.Namespace) -> "ClusterClient":
+def connect(options: argparse.Namespace) -> ClusterClient:
     from kstore.cli.clients.cluster_client import ClusterClient
 
     return ClusterClient.from_options(options)
@@ -377,7 +377,7 @@ def run_alter(options: argparse.Namespace) -> int:
     return 0
 
 
-def check_compaction(survey: "Survey", topic: str, configs: Mapping[str, str]) -> None:
+def check_compaction(survey: Survey, topic: str, configs: Mapping[str, str]) -> None:
     """Raises CommandError if more partitions would separate keys from their old values."""
     from kstore.cli.inspection.configs import read_topic_entries
     from kstore.cli.inspection.offsets import read_bounds
@@ -397,7 +397,7 @@ def check_compaction(survey: "Survey", topic: str, configs: Mapping[str, str]) -
         )
 
 
-def check_tiering(survey: "Survey", options: argparse.Namespace, changes: Mapping[str, str | None]) -> None:
+def check_tiering(survey: Survey, options: argparse.Namespace, changes: Mapping[str, str | None]) -> None:
     """Raises CommandError. The number of deleted records is also shown if the broker then asks for a confirmation."""
     from kstore.cli.commands.topics.tiering import check_stores, describe_turning_off
     from kstore.cli.inspection.configs import read_own_values

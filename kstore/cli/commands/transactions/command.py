@@ -95,7 +95,7 @@ def add_commands(commands: Commands) -> None:
         add_connection(parser)
 
 
-def connect(options: argparse.Namespace) -> "ClusterClient":
+def connect(options: argparse.Namespace) -> ClusterClient:
     from kstore.cli.clients.cluster_client import ClusterClient
 
     return ClusterClient.from_options(options)

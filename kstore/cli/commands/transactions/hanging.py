@@ -98,7 +98,7 @@ class Search:
                     self.missing.append(f"a leader of {topic.name}-{partition.partition_index}")
 
     def _open_in(
-        self, leader: "MetadataResponse.MetadataResponseBroker", topic: str, index: int
+        self, leader: MetadataResponse.MetadataResponseBroker, topic: str, index: int
     ) -> Iterator[OpenTransaction]:
         asked = DescribeProducersRequest.TopicRequest(name=topic, partition_indexes=[index])
         (found,) = self._client.send_to(leader, DescribeProducersRequest(topics=[asked]), 0).topics[0].partitions

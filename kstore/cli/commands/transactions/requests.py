@@ -10,7 +10,7 @@ from kstore.model import JsonObject
 
 if TYPE_CHECKING:
     from kstore.cli.clients.cluster_client import ClusterClient
-    from kstore.protocol.schema import RequestMessage, ResponseType
+    from kstore.protocol.schema import Message, RequestMessage
 
 
 def check(code: int, what: str) -> None:
@@ -24,7 +24,7 @@ def time_text(timestamp_ms: int) -> str | None:
     return datetime.fromtimestamp(timestamp_ms / 1000, UTC).isoformat(timespec="seconds").replace("+00:00", "Z")
 
 
-def listed(client: "ClusterClient", states: list[str]) -> Iterator[JsonObject]:
+def listed(client: ClusterClient, states: list[str]) -> Iterator[JsonObject]:
     from kstore.protocol.messages.list_transactions import ListTransactionsRequest
 
     for broker in client.metadata([]).brokers:
@@ -41,7 +41,7 @@ def listed(client: "ClusterClient", states: list[str]) -> Iterator[JsonObject]:
             }
 
 
-def describe(client: "ClusterClient", transactional_id: str) -> JsonObject:
+def describe(client: ClusterClient, transactional_id: str) -> JsonObject:
     from kstore.protocol.messages.describe_transactions import DescribeTransactionsRequest
 
     request = DescribeTransactionsRequest(transactional_ids=[transactional_id])
@@ -58,13 +58,13 @@ def describe(client: "ClusterClient", transactional_id: str) -> JsonObject:
     }
 
 
-def ask_coordinator(
-    client: "ClusterClient",
+def ask_coordinator[ResponseType: Message](
+    client: ClusterClient,
     transactional_id: str,
-    request: "RequestMessage[ResponseType]",
+    request: RequestMessage[ResponseType],
     version: int,
-    code_of: "Callable[[ResponseType], int]",
-) -> "ResponseType":
+    code_of: Callable[[ResponseType], int],
+) -> ResponseType:
     """Raises CommandError, also for an error in the response."""
     from kstore.cli.clients.pool import TRANSACTION_KEY
 

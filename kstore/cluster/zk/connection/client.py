@@ -119,7 +119,7 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]
         return server
 
     def select(
-        self, readers: Sequence["HasFileno"], writers: Sequence["HasFileno"], errors: Sequence[object], timeout_s: float
+        self, readers: Sequence[HasFileno], writers: Sequence[HasFileno], errors: Sequence[object], timeout_s: float
     ) -> Sequence[Sequence[object]]:
         """Raises ConnectionDropped if no byte has arrived for `_max_silence_s`, as ZooKeeper's own client does.
 

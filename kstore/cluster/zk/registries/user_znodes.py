@@ -69,7 +69,7 @@ def parse_credential(path: str, text: str) -> ScramCredential:
         fields = dict(field.split("=", 1) for field in text.split(","))
         salt, stored_key, server_key = (b64decode(fields[name], validate=True) for name in BINARY_FIELDS)
         return ScramCredential(salt, stored_key, server_key, int(fields["iterations"]))
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         raise CorruptMetadataError(f"znode {path} holds an invalid SCRAM credential") from None
 
 

@@ -23,7 +23,7 @@ class Candidate(NamedTuple):
     previous: Target
 
 
-Assignor = Callable[[Sequence[Candidate], Topics], Mapping[str, Target]]
+type Assignor = Callable[[Sequence[Candidate], Topics], Mapping[str, Target]]
 
 
 class Pool(NamedTuple):

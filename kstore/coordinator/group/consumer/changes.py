@@ -17,7 +17,6 @@ from kstore.coordinator.group.classic import rebalance
 from kstore.coordinator.group.classic.group import ClassicGroup
 from kstore.coordinator.group.consumer.group import ConsumerGroup, RecordTable
 from kstore.coordinator.group.consumer.member import MemberState
-from kstore.coordinator.group.consumer.records import Value
 from kstore.coordinator.group.decision_context import (
     REBALANCE,
     SESSION,
@@ -30,7 +29,7 @@ from kstore.coordinator.group.results import Result
 from kstore.coordinator.writes import Record, Ticket, Write
 from kstore.errors import CoordinatorNotAvailableError, KafkaError, RebalanceInProgressError
 
-Undo = Callable[[], object]
+type Undo = Callable[[], object]
 
 
 class Changes:
@@ -63,7 +62,7 @@ class Changes:
         elif self.result is not None:
             self.context.respond(self.ticket, self.result)
 
-    def put(self, table: RecordTable[Value], name: str, value: Value | None) -> None:
+    def put[Value](self, table: RecordTable[Value], name: str, value: Value | None) -> None:
         """Changes a value, or removes it with None."""
         table.change(self.group.group_id, name, value, self.records, self._undos)
 

@@ -35,7 +35,7 @@ from kstore.protocol.messages.consumer_protocol import (
 
 logger = logging.getLogger(__name__)
 
-NamedPartitions = ConsumerProtocolAssignment.TopicPartition | ConsumerProtocolSubscription.TopicPartition
+type NamedPartitions = ConsumerProtocolAssignment.TopicPartition | ConsumerProtocolSubscription.TopicPartition
 
 # The user data of these assignors only repeats the member's earlier partitions, so a conversion may drop it.
 STICKY_ASSIGNORS = ("sticky", "cooperative-sticky")

@@ -8,12 +8,12 @@ This module keeps the indexes of the tables consistent. `changes` makes all chan
 
 from collections import Counter
 from collections.abc import Collection, Hashable
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from kstore.coordinator.group.classic.subscription import CONSUMER_PROTOCOL_TYPE
 from kstore.coordinator.group.consumer import records
 from kstore.coordinator.group.consumer.member import NO_ASSIGNMENT, NO_SUBSCRIPTION, Assignment, Subscription
-from kstore.coordinator.group.consumer.records import WHOLE_GROUP, GroupEpoch, TargetEpoch, Value
+from kstore.coordinator.group.consumer.records import WHOLE_GROUP, GroupEpoch, TargetEpoch
 from kstore.coordinator.group.group import Group, check_instance
 from kstore.coordinator.group.offsets import PartitionKey, commit_timestamp_ms
 from kstore.coordinator.group.records import NewerKey, newer_key
@@ -26,13 +26,11 @@ from kstore.coordinator.writes import Record
 from kstore.errors import UnknownMemberIdError
 from kstore.errors.kafka_words import worded
 
-Item = TypeVar("Item", bound=Hashable)
-
 FIRST_GROUP_EPOCH = GroupEpoch()
 FIRST_TARGET_EPOCH = TargetEpoch()
 
 
-class RecordTable(RecordTableCore[Value]):
+class RecordTable[Value](RecordTableCore[Value]):
     """The values of the records of one kind, by name."""
 
     __slots__ = ()
@@ -61,7 +59,7 @@ class MetadataHash(NamedTuple):
     value: int
 
 
-def _count(counter: Counter[Item], item: Item, change: int) -> None:
+def _count[Item: Hashable](counter: Counter[Item], item: Item, change: int) -> None:
     counter[item] += change
     if not counter[item]:
         del counter[item]
@@ -266,7 +264,7 @@ class ConsumerGroup(Group):
         return ListedGroup(self.group_id, self.PROTOCOL_TYPE, self.state.value, self.TYPE)
 
 
-def _index_owner(owners: dict[Item, str], item: Item, member_id: str, change: int) -> None:
+def _index_owner[Item: Hashable](owners: dict[Item, str], item: Item, member_id: str, change: int) -> None:
     if change > 0:
         owners[item] = member_id
     elif owners.get(item) == member_id:

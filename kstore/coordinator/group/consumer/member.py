@@ -8,7 +8,7 @@ from kstore.coordinator.group.requests import JOIN_EPOCH, NO_TIMEOUT_MS
 from kstore.coordinator.group.topics import PartitionId
 
 # The partitions that a member is meant to hold.
-Target = frozenset[PartitionId]
+type Target = frozenset[PartitionId]
 NO_TARGET: Target = frozenset()
 
 

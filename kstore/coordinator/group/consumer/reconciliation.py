@@ -14,7 +14,7 @@ from kstore.coordinator.group.consumer.group import ConsumerGroup
 from kstore.coordinator.group.consumer.member import NO_ASSIGNMENT, NO_TARGET, Assignment, MemberState
 from kstore.coordinator.group.topics import PartitionId, Topics
 
-Owned = frozenset[PartitionId] | None
+type Owned = frozenset[PartitionId] | None
 
 
 def next_assignment(

@@ -6,7 +6,7 @@ Each kind of record has one Python type for its value.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from kstore.coordinator.group.consumer.member import Assignment, ClassicSettings, MemberState, Subscription, Target
 from kstore.coordinator.group.records import NewerKey, decode_part, version_of
@@ -22,9 +22,7 @@ from kstore.protocol.messages.consumer_group_records import ConsumerGroupTargetA
 from kstore.protocol.messages.consumer_group_records import (
     ConsumerGroupTargetAssignmentMetadataValue as TargetEpochValue,
 )
-from kstore.protocol.schema import Message, MessageKind
-
-Value = TypeVar("Value")
+from kstore.protocol.schema import Message
 
 LENGTH_BYTES = 2
 # The name of a record that a group has only once.
@@ -48,7 +46,7 @@ class Matches(NamedTuple):
     timestamp_ms: int
 
 
-class RecordKind(NamedTuple, Generic[Value]):
+class RecordKind[Value](NamedTuple):
     type: int
     is_named: bool
     to_message: Callable[[Value], Message]
@@ -66,7 +64,7 @@ class RecordKind(NamedTuple, Generic[Value]):
         return key.rest[LENGTH_BYTES:].decode(errors="replace")
 
 
-def decode_value(kind: type[MessageKind], data: bytes) -> MessageKind:
+def decode_value[MessageKind: Message](kind: type[MessageKind], data: bytes) -> MessageKind:
     return decode_part(kind, data, version_of(data, "a group's value"))
 
 
@@ -141,7 +139,7 @@ def _read_target(data: bytes) -> Target:
     return frozenset((topic.topic_id, partition) for topic in topics for partition in topic.partitions)
 
 
-def _with_epochs(epochs: Mapping[PartitionId, int]) -> "list[AssignmentValue.TopicPartitions]":
+def _with_epochs(epochs: Mapping[PartitionId, int]) -> list[AssignmentValue.TopicPartitions]:
     return [
         AssignmentValue.TopicPartitions(
             topic_id=topic_id, partitions=partitions, assignment_epochs=[epochs[topic_id, each] for each in partitions]
@@ -150,7 +148,7 @@ def _with_epochs(epochs: Mapping[PartitionId, int]) -> "list[AssignmentValue.Top
     ]
 
 
-def _read_epochs(topics: "Sequence[AssignmentValue.TopicPartitions]", member_epoch: int) -> dict[PartitionId, int]:
+def _read_epochs(topics: Sequence[AssignmentValue.TopicPartitions], member_epoch: int) -> dict[PartitionId, int]:
     """Kafka stores the epochs of partitions from 4.3 on. Without them the member's epoch counts."""
     found: dict[PartitionId, int] = {}
     for topic in topics:

@@ -22,13 +22,13 @@ class States(NamedTuple):
     deleting: frozenset[bytes] = frozenset()  # topic ids
     names: Mapping[bytes, str] = {}  # of all these topics
 
-    def of_existing(self, topics: Topics) -> "States":
+    def of_existing(self, topics: Topics) -> States:
         """Without deleted topics, and with the names of the others."""
         ids = {topic_id for topic_id, _ in self.initializing | self.initialized} | self.deleting
         names = {topic_id: topics.names[topic_id] for topic_id in ids if topic_id in topics.names}
         return self.without(ids - names.keys())._replace(names=names)
 
-    def without(self, topic_ids: Collection[bytes]) -> "States":
+    def without(self, topic_ids: Collection[bytes]) -> States:
         def others(partitions: Iterable[PartitionId]) -> frozenset[PartitionId]:
             return frozenset((topic_id, index) for topic_id, index in partitions if topic_id not in topic_ids)
 
@@ -36,13 +36,13 @@ class States(NamedTuple):
 
 
 def _partitions(
-    topics: "Iterable[StatesValue.TopicPartitionsInfo | AssignmentValue.TopicPartitions]",
+    topics: Iterable[StatesValue.TopicPartitionsInfo | AssignmentValue.TopicPartitions],
 ) -> frozenset[PartitionId]:
     return frozenset((topic.topic_id, index) for topic in topics for index in topic.partitions)
 
 
 def _states_message(states: States) -> Message:
-    def listed(partitions: Iterable[PartitionId]) -> "list[StatesValue.TopicPartitionsInfo]":
+    def listed(partitions: Iterable[PartitionId]) -> list[StatesValue.TopicPartitionsInfo]:
         return [
             StatesValue.TopicPartitionsInfo(topic_id=topic_id, topic_name=states.names[topic_id], partitions=indexes)
             for topic_id, indexes in by_topic(partitions).items()

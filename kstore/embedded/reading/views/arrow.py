@@ -54,7 +54,7 @@ TYPES = {field.name: field.type for field in SCHEMA}
 NO_HEADERS = pa.nulls(0, HEADER)
 
 
-def reader_of(parts: Parts, times: Times, on_progress: Callable[[int, int], None]) -> "pa.RecordBatchReader":
+def reader_of(parts: Parts, times: Times, on_progress: Callable[[int, int], None]) -> pa.RecordBatchReader:
     """`on_progress` gets a partition, and the offset up to which it has been read."""
     return pa.RecordBatchReader.from_batches(SCHEMA, EndingStream(Stream(parts, times, on_progress).batches()))
 
@@ -81,7 +81,7 @@ class Stream:
         self._parts, self._times, self._on_progress = parts, times, on_progress
         self._sample = FIRST_SAMPLE
 
-    def batches(self) -> Iterator["pa.RecordBatch"]:
+    def batches(self) -> Iterator[pa.RecordBatch]:
         cores = min(calls.available_cores(), pa.cpu_count(), MAX_CORES)
         is_interrupted = True
         while is_interrupted:
@@ -118,7 +118,7 @@ class Stream:
         is_parallel = self._sample.is_parallel and stored <= 2 * BATCH_BYTES
         return Job(partial(_decode_first, parts, self._times, rows), is_parallel=is_parallel)
 
-    def _batches_of(self, decoded: Decoded) -> Generator["pa.RecordBatch", None, bool]:
+    def _batches_of(self, decoded: Decoded) -> Generator[pa.RecordBatch, None, bool]:
         """Returns True if the later jobs are invalid."""
         size = rows = batches_with_gil = 0
         is_interrupted = False
@@ -154,10 +154,10 @@ def _decode_first(parts: list[Part], times: Times, expected_rows: int) -> Decode
     return Decoded(parts, chain(list(islice(columns, 1)), columns))
 
 
-def _batch_of(columns: Columns) -> "pa.RecordBatch":
+def _batch_of(columns: Columns) -> pa.RecordBatch:
     buffers = columns.finish()
 
-    def array(name: str, kind: "pa.DataType", length: int, children: "list[pa.Array] | None" = None) -> "pa.Array":
+    def array(name: str, kind: pa.DataType, length: int, children: list[pa.Array] | None = None) -> pa.Array:
         return pa.Array.from_buffers(kind, length, buffers[name], children=children)
 
     headers = NO_HEADERS

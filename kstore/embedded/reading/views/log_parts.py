@@ -17,7 +17,7 @@ from kstore.embedded.reading.isolation import FindCommitted, Isolation, VisibleR
 from kstore.embedded.reading.piece import Piece
 from kstore.embedded.reading.progress import LARGEST_PIECE, Progress, warn_if_compacted
 from kstore.embedded.reading.truncation_watch import truncated
-from kstore.embedded.reading.views.parts import Part, Parts, Range, Result
+from kstore.embedded.reading.views.parts import Part, Parts, Range
 
 # The stored size of an offset is assumed to be this, until a search for a cut has found it.
 FIRST_OFFSET_BYTES = 512
@@ -116,7 +116,7 @@ class LogParts(Parts):
             warn_if_compacted(whole.log, whole.hold, part.reached_offset)
             whole.watch.check(whole.until)
 
-    def run_unlocked(self, function: Callable[[], Result]) -> Result:
+    def run_unlocked[Result](self, function: Callable[[], Result]) -> Result:
         """A signal handler may scan while its thread holds the lock that reads take. The logs of a topic share it."""
         lock = self._ranges[0].log._read_lock if self._ranges else None
         if lock is None or not lock.is_held:

@@ -2,14 +2,12 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from kstore.embedded.reading.isolation import Isolation
 from kstore.embedded.reading.piece import Piece
 from kstore.embedded.reading.source import ReadHold, Source
 from kstore.embedded.reading.truncation_watch import TruncationWatch
-
-Result = TypeVar("Result")
 
 
 class Range(NamedTuple):
@@ -57,7 +55,7 @@ class Parts(ABC):
     def finish(self, part: Part) -> None:  # noqa: B027  Not every kind has something to check.
         """To be called when the part and all earlier ones have been read. Raises if the log has changed meanwhile."""
 
-    def run_unlocked(self, function: Callable[[], Result]) -> Result:
+    def run_unlocked[Result](self, function: Callable[[], Result]) -> Result:
         """Calls a function that may wait for other threads which read parts."""
         return function()
 

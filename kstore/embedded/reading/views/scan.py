@@ -1,7 +1,7 @@
 """A fixed range of records as a stream of Apache Arrow, for data frames and databases."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from kstore.common.late_imports import load
 from kstore.common.times import Time, timestamp_ms_of
@@ -16,7 +16,7 @@ from kstore.model import LONG_MAX
 if TYPE_CHECKING:
     import pyarrow as pa
 
-Offsets: TypeAlias = int | Mapping[int, int] | None
+type Offsets = int | Mapping[int, int] | None
 """One offset for all partitions, or a mapping from some partitions to their offsets. None sets no bound."""
 
 # The size of the parts when one thread reads them all. Each part is in memory as a whole.
@@ -63,7 +63,7 @@ class Scan:
         ranges = ", ".join(f"{each.log._topic_partition} [{each.offset}, {each.until})" for each in self._ranges)
         return f"<Scan of {ranges}>"
 
-    def to_reader(self) -> "pa.RecordBatchReader":
+    def to_reader(self) -> pa.RecordBatchReader:
         """Returns a new stream of Arrow batches. Reading it raises kstore's own errors, such as CorruptRecordError."""
         load("kstore.embedded.reading.views.arrow")
         from kstore.embedded.reading.views import arrow

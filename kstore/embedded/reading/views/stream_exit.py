@@ -10,13 +10,11 @@ import os
 from collections.abc import Iterator
 from threading import get_ident, main_thread
 from time import monotonic, sleep
-from typing import Any, TypeVar
+from typing import Any
 from weakref import ref
 
 from kstore.embedded.process.threads import EXIT_WAIT_S
 from kstore.errors import ClosedError
-
-Item = TypeVar("Item")
 
 # A reader that has not asked for so long has stopped reading ahead.
 QUIET_S = 0.25
@@ -24,12 +22,12 @@ QUIET_S = 0.25
 LEAVING_S = 0.05
 POLL_S = 0.005
 
-_streams: "set[ref[EndingStream[Any]]]" = set()
+_streams: set[ref[EndingStream[Any]]] = set()
 # The time until which a thread of a reader may use a stream that has ended.
 _busy_until_s = 0.0
 
 
-class EndingStream(Iterator[Item]):
+class EndingStream[Item](Iterator[Item]):
     def __init__(self, items: Iterator[Item]) -> None:
         self._items = items
         self.is_refusing = False

@@ -8,6 +8,7 @@ from collections.abc import ItemsView, Iterator, Mapping, ValuesView
 from contextlib import suppress
 from itertools import chain
 from operator import itemgetter
+from typing import override
 
 from kstore._native.batches.record import Record
 from kstore.common.times import Time
@@ -110,6 +111,7 @@ class Table(TableCore, Mapping[bytes, bytes]):
 
     # --- reading values ---
 
+    @override
     def _get(self, key: bytes) -> bytes | None:
         record = self._guard.run_step(self._find_latest, key)
         return None if record is None else record.value
@@ -128,6 +130,7 @@ class Table(TableCore, Mapping[bytes, bytes]):
                 self._begin_again()
         return None
 
+    @override
     def _relocate(self, offset: int) -> None:
         def relocate() -> None:
             records = self._log._fetch(offset, RELOCATED_BYTES)

@@ -1,10 +1,8 @@
 from abc import abstractmethod
 from collections.abc import Iterator
-from typing import TypeVar, final, overload
+from typing import final, overload
 
 from kstore.embedded.reading.piece import Piece
-
-_Default = TypeVar("_Default")
 
 @final
 class KeyOffsets:
@@ -29,7 +27,7 @@ class TableCore:
     @overload
     def get(self, key: bytes | str) -> bytes | None: ...
     @overload
-    def get(self, key: bytes | str, default: _Default) -> bytes | _Default:
+    def get[Default](self, key: bytes | str, default: Default) -> bytes | Default:
         """Returns the latest value of a key. If the key is absent, it returns `default`, or None without one.
 
         `table[key]` does the same, but raises KeyError for an absent key.

@@ -84,7 +84,7 @@ class Cleaning:
         """Cancels the cleaning, and deletes unfinished files."""
         self._steps.close()
 
-    def _run(self) -> Generator[str, None, None]:
+    def _run(self) -> Generator[str]:
         aborted = sorted({txn for index in self._txn_indexes.values() for txn in index.entries()}, key=LAST_OFFSET)
         plan = yield from self._planning.run(self._rules._replace(aborted=aborted), may_spill=self.task.may_spill)
         free_markers = plan.free_abort_markers()

@@ -29,7 +29,7 @@ class Group(NamedTuple):
     is_changed: bool
     segments: int = 1
 
-    def joined(self, following: "Group") -> "Group":
+    def joined(self, following: Group) -> Group:
         return Group(
             self.base_offset,
             following.end_offset,

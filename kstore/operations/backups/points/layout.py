@@ -8,12 +8,10 @@ from collections import Counter
 from collections.abc import Mapping
 from itertools import starmap, takewhile
 from operator import eq
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from kstore.errors import BackupError
 from kstore.log.recoveries import Recovery
-
-Value = TypeVar("Value")
 
 VERSION = 1
 POINTS, DATA, CURRENT = "points", "data", "current"
@@ -149,7 +147,7 @@ def encode_point(header: Header, old: State | None, new: State) -> bytes:
     return b"%s %d\n%s" % (line, zlib.crc32(line), packed)
 
 
-def _changes(old: Mapping[str, Value], new: Mapping[str, Value]) -> dict[str, Value | None]:
+def _changes[Value](old: Mapping[str, Value], new: Mapping[str, Value]) -> dict[str, Value | None]:
     return dict.fromkeys(old.keys() - new.keys()) | {name: each for name, each in new.items() if old.get(name) != each}
 
 
@@ -189,7 +187,7 @@ def apply_point(state: State | None, content: bytes) -> State:
     return state
 
 
-def _update(table: dict[str, Value], changes: Mapping[str, Value | None]) -> None:
+def _update[Value](table: dict[str, Value], changes: Mapping[str, Value | None]) -> None:
     for name, value in changes.items():
         if value is None:
             del table[name]

@@ -25,7 +25,7 @@ from kstore.log.dirs.manager import LogManager
 from kstore.model import TopicPartition, random_uuid
 from kstore.protocol.api_keys import api_name
 from kstore.protocol.messages.describe_cluster import DescribeClusterRequest
-from kstore.protocol.schema import RequestMessage, ResponseType
+from kstore.protocol.schema import Message, RequestMessage
 from kstore.server.backends.kraft.features import check_features
 from kstore.server.backends.kraft.lifecycle import REPLACED_TEXT, Lifecycle, registration_request
 from kstore.server.backends.kraft.losses import may_have_lost_disk, refuse_empty_directory
@@ -331,7 +331,7 @@ class KraftMember:
             raise BrokerUnreachableError(f"broker {broker_id} is not alive, according to the controller")
         return endpoint
 
-    async def ask_controller(
+    async def ask_controller[ResponseType: Message](
         self, request: RequestMessage[ResponseType], version: int, *, timeout_ms: int
     ) -> ResponseType:
         purpose = api_name(type(request).api_key)

@@ -159,9 +159,7 @@ class Observer:
             topics=[FetchRequest.FetchTopic(topic_id=METADATA_TOPIC_ID, partitions=[position])],
         )
 
-    def _named_leader(
-        self, response: FetchResponse, leader: "FetchResponse.LeaderIdAndEpoch"
-    ) -> list[ControllerAddress]:
+    def _named_leader(self, response: FetchResponse, leader: FetchResponse.LeaderIdAndEpoch) -> list[ControllerAddress]:
         """The epoch may go back, because a voter that is cut off can raise its own without ever being elected."""
         if leader.leader_id < 0 or leader.leader_epoch < self.follower.replay.epoch:
             return []
@@ -175,7 +173,7 @@ class Observer:
         configured = [self._voters[leader_id]] if leader_id in self._voters else []
         return list(dict.fromkeys(named + configured if self._quorum.is_dynamic else configured + named))
 
-    async def _take(self, address: ControllerAddress, result: "FetchResponse.PartitionData") -> None:
+    async def _take(self, address: ControllerAddress, result: FetchResponse.PartitionData) -> None:
         if result.snapshot_id.end_offset >= 0:
             await self._fetch_snapshot(address, result.snapshot_id)
         elif result.diverging_epoch.end_offset >= 0:
@@ -185,7 +183,7 @@ class Observer:
         if (update := self.follower.take_update()) is not None:
             await self._on_update(update)
 
-    async def _fetch_snapshot(self, address: ControllerAddress, wanted: "FetchResponse.SnapshotId") -> None:
+    async def _fetch_snapshot(self, address: ControllerAddress, wanted: FetchResponse.SnapshotId) -> None:
         kind, content = FetchSnapshotRequest, bytearray()
         snapshot_id = kind.SnapshotId(end_offset=wanted.end_offset, epoch=wanted.epoch)
         while True:

@@ -16,7 +16,7 @@ from kstore.cluster.image import KRAFT_VERSION, BrokerEndpoint
 from kstore.errors import BrokerUnreachableError, NotControllerError
 from kstore.model import NO_LEADER
 from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
-from kstore.protocol.schema import RequestMessage, ResponseType
+from kstore.protocol.schema import Message, RequestMessage
 from kstore.server.config.cluster.controllers import ControllerAddress, Controllers
 
 if TYPE_CHECKING:
@@ -50,11 +50,11 @@ class Quorum:
         # The last response of a controller to ApiVersions.
         self.versions = ApiVersionsResponse()
 
-    def _security(self, listener: str) -> "ClientSecurity | None":
+    def _security(self, listener: str) -> ClientSecurity | None:
         self._last_security = self._find_security(listener)
         return self._last_security
 
-    def for_other_thread(self) -> "Quorum":
+    def for_other_thread(self) -> Quorum:
         """A quorum with its own connections. It does not look for new certificates, because their disk may hang."""
         other = Quorum(self._controllers, self._node_id, lambda _listener: self._last_security)
         other.cluster_id = self.cluster_id
@@ -86,7 +86,7 @@ class Quorum:
         for purpose in [each for each, (known, _) in self._clients.items() if known != address]:
             self._clients.pop(purpose)[1].close()
 
-    async def ask_at(
+    async def ask_at[ResponseType: Message](
         self,
         address: ControllerAddress,
         purpose: str,
@@ -102,7 +102,7 @@ class Quorum:
         except TimeoutError:
             raise BrokerUnreachableError(f"{address} did not respond within {timeout_ms} ms") from None
 
-    async def ask(
+    async def ask[ResponseType: Message](
         self, purpose: str, request: RequestMessage[ResponseType], version: int, timeout_ms: int
     ) -> ResponseType:
         """Asks the last known leader. Raises BrokerUnreachableError."""

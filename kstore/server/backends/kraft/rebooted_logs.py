@@ -59,7 +59,7 @@ class RebootedLogs:
 
     def __init__(
         self,
-        context: "Context",
+        context: Context,
         member: Member,
         *,
         lead: Callable[[Collection[TopicPartition]], Awaitable[None]],
@@ -203,7 +203,7 @@ class RebootedLogs:
                     has_progressed |= await self._take(partitions[key], result, broker_id)
         return has_progressed
 
-    async def _take(self, partition: Partition, result: "FetchResponse.PartitionData", broker_id: int) -> bool:
+    async def _take(self, partition: Partition, result: FetchResponse.PartitionData, broker_id: int) -> bool:
         """Applies the result for one partition. Returns true if that has made progress.
 
         A replica that reports or sends damage is finished too, because the faulty disk is then not this one.
@@ -231,7 +231,7 @@ class RebootedLogs:
         sources.finished.add(broker_id)
         return True
 
-    async def _complete(self, partition: Partition, result: "FetchResponse.PartitionData") -> bool:
+    async def _complete(self, partition: Partition, result: FetchResponse.PartitionData) -> bool:
         """`complete_log` with the waits for the disk that it needs. Raises KafkaError."""
         while self._is_held(partition):
             try:

@@ -44,7 +44,7 @@ class ZooKeeperBackend(ClusterBackend):
 
     may_have_eligible_replicas = False
 
-    def __init__(self, context: Context, *, boot_id: str | None, zookeeper: "KazooClient | None") -> None:
+    def __init__(self, context: Context, *, boot_id: str | None, zookeeper: KazooClient | None) -> None:
         self.member = ClusterMember(context, context.config, boot_id=boot_id, zookeeper=zookeeper)
         super().__init__(context, self.member, self.member.fetchers)
         self._controller_contact = ControllerContact(context, self.member)

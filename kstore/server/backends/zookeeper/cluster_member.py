@@ -32,7 +32,7 @@ from kstore.log.dirs.incarnation import NO_EPOCH, Incarnation
 from kstore.log.dirs.manager import LogManager
 from kstore.log.dirs.meta_properties import read_meta_properties
 from kstore.model import TopicPartition
-from kstore.protocol.schema import RequestMessage, ResponseType
+from kstore.protocol.schema import Message, RequestMessage
 from kstore.replica.effects import IsrProposed
 from kstore.server.backends.zookeeper.config_listener import ConfigListener
 from kstore.server.backends.zookeeper.controlled_shutdown import ControlledShutdown
@@ -75,11 +75,11 @@ class ClusterMember:
 
     def __init__(
         self,
-        context: "CoreContext",
+        context: CoreContext,
         config: ServerConfig,
         *,
         boot_id: str | None = None,
-        zookeeper: "KazooClient | None" = None,
+        zookeeper: KazooClient | None = None,
     ) -> None:
         assert config.zookeeper_connect is not None
         self._boot_id = boot_id or calls.boot_id()
@@ -348,7 +348,7 @@ class ClusterMember:
             raise BrokerUnreachableError(f"broker {broker_id} is not alive, according to the controller")
         return endpoint
 
-    async def ask_controller(
+    async def ask_controller[ResponseType: Message](
         self, request: RequestMessage[ResponseType], version: int, *, timeout_ms: int
     ) -> ResponseType:
         """Sends a request to the controller and returns its response. Raises BrokerUnreachableError."""

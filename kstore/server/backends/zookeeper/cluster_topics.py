@@ -36,7 +36,7 @@ class ClusterTopics(MemberTopics):
     has_stale_configs = True
 
     def __init__(
-        self, context: "CoreContext", broker: ClusterBroker, controller: TopicChanges, listener: ConfigListener
+        self, context: CoreContext, broker: ClusterBroker, controller: TopicChanges, listener: ConfigListener
     ) -> None:
         super().__init__(context, broker)
         self._broker = broker

@@ -39,7 +39,7 @@ class ConfigListener(ChangeListener[Resource]):
 
     _interval_s = CURRENT_S / 2
 
-    def __init__(self, context: "CoreContext", broker: ClusterBroker, on_change: Callable[[], None]) -> None:
+    def __init__(self, context: CoreContext, broker: ClusterBroker, on_change: Callable[[], None]) -> None:
         super().__init__(broker.session, [znodes.CONFIG_CHANGES], context.clock, context.start_task)
         self._context = context
         self._broker = broker

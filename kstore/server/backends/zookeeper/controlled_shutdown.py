@@ -36,7 +36,7 @@ class Outcome(Enum):
 
 
 class ControlledShutdown:
-    def __init__(self, context: "CoreContext", member: Member, has_zookeeper: Callable[[], bool]) -> None:
+    def __init__(self, context: CoreContext, member: Member, has_zookeeper: Callable[[], bool]) -> None:
         self._context = context
         self._member = member
         self._has_zookeeper = has_zookeeper

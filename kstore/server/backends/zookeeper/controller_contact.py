@@ -21,7 +21,7 @@ ASK_MS = 3000
 
 
 class ControllerContact:
-    def __init__(self, context: "CoreContext", member: Member) -> None:
+    def __init__(self, context: CoreContext, member: Member) -> None:
         self._context = context
         self._member = member
         self._contact = Contact(None, "asking")

@@ -33,7 +33,7 @@ log = logging.getLogger(__name__)
 
 
 class ControllerRequestHandler:
-    def __init__(self, context: "CoreContext", broker: ClusterBroker) -> None:
+    def __init__(self, context: CoreContext, broker: ClusterBroker) -> None:
         self._context = context
         self._broker = broker
         self._controller_epoch = 0

@@ -26,7 +26,7 @@ RETRY_S = 0.25
 PATIENCE_IN_TIMEOUTS = 1.25
 
 
-async def outlast_dead_brokers(context: "CoreContext", znodes: ClusterZnodes) -> None:
+async def outlast_dead_brokers(context: CoreContext, znodes: ClusterZnodes) -> None:
     """Waits while other brokers are registered and none of them responds, for about one session timeout.
 
     Raises SessionLostError.
@@ -42,7 +42,7 @@ async def outlast_dead_brokers(context: "CoreContext", znodes: ClusterZnodes) ->
         await sleep(RETRY_S)
 
 
-async def _is_running(context: "CoreContext", broker: BrokerImage) -> bool:
+async def _is_running(context: CoreContext, broker: BrokerImage) -> bool:
     """A broker without the right listener counts as running, because the check of the peers refuses it at once."""
     endpoint = broker.endpoint_of(context.config.inter_broker_listener)
     if endpoint is None:
@@ -51,6 +51,6 @@ async def _is_running(context: "CoreContext", broker: BrokerImage) -> bool:
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 await client.connect()
-        except (BrokerUnreachableError, InvalidRequestError, TimeoutError):
+        except BrokerUnreachableError, InvalidRequestError, TimeoutError:
             return False
     return True

@@ -33,7 +33,7 @@ WITHOUT_METADATA = frozenset(
     )
 )
 
-Dispatch = Callable[[Request], object]
+type Dispatch = Callable[[Request], object]
 
 
 class FirstMetadata:

@@ -37,7 +37,7 @@ MAX_TURN_MS = 3000
 
 
 class FullDiskHandover:
-    def __init__(self, context: "CoreContext", broker: ClusterBroker, session: ZkSession) -> None:
+    def __init__(self, context: CoreContext, broker: ClusterBroker, session: ZkSession) -> None:
         self._context = context
         self._broker = broker
         self._session = session

@@ -29,7 +29,7 @@ RETRY_S = 0.5
 
 
 def set_aside_at_startup(
-    context: "CoreContext", names: Container[str], assignments: Mapping[str, TopicAssignment]
+    context: CoreContext, names: Container[str], assignments: Mapping[str, TopicAssignment]
 ) -> None:
     """Sets the logs of deleted topics aside if this broker was drained. `names` also has the damaged topics."""
     leftovers = sorted(
@@ -49,7 +49,7 @@ def set_aside_at_startup(
         log.warning(line, len(leftovers), ", ".join(map(str, leftovers[:NAMED])))
 
 
-async def make_way(context: "CoreContext", broker: ClusterBroker, request: LeaderAndIsrRequest) -> None:
+async def make_way(context: CoreContext, broker: ClusterBroker, request: LeaderAndIsrRequest) -> None:
     """Sets aside the logs of earlier topics that have the names of this request's replicas."""
     logs = context.replicas.logs
     wanted = {
@@ -71,7 +71,7 @@ async def make_way(context: "CoreContext", broker: ClusterBroker, request: Leade
             await slices.give_way()
 
 
-def delete_with_topics(context: "CoreContext", request: UpdateMetadataRequest) -> None:
+def delete_with_topics(context: CoreContext, request: UpdateMetadataRequest) -> None:
     """Deletes the leftovers of topics that are being deleted, because only their replicas get a StopReplica request."""
     replicas = context.replicas
     for topic in request.topic_states:
@@ -98,6 +98,6 @@ def _has_other_id(stored: PartitionLog | None, topic_id: bytes | None) -> bool:
     )
 
 
-def _set_aside(context: "CoreContext", key: TopicPartition) -> None:
+def _set_aside(context: CoreContext, key: TopicPartition) -> None:
     context.effects.deliver(context.replicas.stop(key))
     context.replicas.logs.set_aside(key, "its topic no longer exists", now_ms=context.clock.now_ms())

@@ -25,7 +25,7 @@ LAST_STAMP_S = 1.0
 
 
 class StampKeeper:
-    def __init__(self, context: "CoreContext", session: ZkSession) -> None:
+    def __init__(self, context: CoreContext, session: ZkSession) -> None:
         self._context = context
         self._session = session
         self._stamp = NO_STAMP

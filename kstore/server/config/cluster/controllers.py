@@ -13,7 +13,7 @@ LISTENER_NAMES = "controller.listener.names"
 PROTOCOL_MAP = "listener.security.protocol.map"
 NO_RAFT = "kstore cannot be a controller for other nodes: see docs/cluster/setup.md, and examples/compose-cluster.yaml"
 
-Fault = Callable[[str, str], None]
+type Fault = Callable[[str, str], None]
 
 
 class ControllerAddress(NamedTuple):

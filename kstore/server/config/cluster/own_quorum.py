@@ -70,7 +70,7 @@ def _addresses(host: str) -> frozenset[str]:
     """Looked up once, because a name server may answer late."""
     try:
         return frozenset(str(address[0]) for *_, address in socket.getaddrinfo(host, None))
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return frozenset()
 
 

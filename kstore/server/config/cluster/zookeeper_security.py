@@ -42,7 +42,7 @@ OFFERED = {"TLSv1.2", "TLSv1.3"}
 # The JAAS login modules from which ZooKeeper takes name and password.
 LOGIN_MODULES = ("DigestLoginModule", "PlainLoginModule", "ScramLoginModule")
 
-Fault = Callable[[str, str], None]
+type Fault = Callable[[str, str], None]
 
 
 class _Settings:

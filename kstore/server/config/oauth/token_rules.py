@@ -21,8 +21,8 @@ HANDLER = "oauthbearer.sasl.server.callback.handler.class"
 JWKS_URL = f"{OAUTH_PREFIX}jwks.endpoint.url"
 UNSIGNED_OPTION = "unsecuredValidator"
 
-Settings = Mapping[str, str]
-Warn = Callable[[str], None]
+type Settings = Mapping[str, str]
+type Warn = Callable[[str], None]
 
 
 def read_token_rules(listener: str, settings: Settings, jaas_options: Settings, warn: Warn) -> TokenRules:

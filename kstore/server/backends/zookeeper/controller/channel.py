@@ -27,14 +27,14 @@ RETRY_S = 0.1
 DENIED_RETRY_S = 1
 
 # Called with broker id, request and response.
-ResponseHandler = Callable[[int, BrokerRequest, ControllerResponse], None]
+type ResponseHandler = Callable[[int, BrokerRequest, ControllerResponse], None]
 
 
 class Channel:
     """The queue of requests to one registration of a broker. A broker that registers again gets a new channel."""
 
     def __init__(
-        self, context: "CoreContext", broker: BrokerImage, endpoint: BrokerEndpoint, on_response: ResponseHandler
+        self, context: CoreContext, broker: BrokerImage, endpoint: BrokerEndpoint, on_response: ResponseHandler
     ) -> None:
         self.broker_epoch = broker.epoch
         self.endpoint = endpoint

@@ -5,7 +5,7 @@ import logging
 from asyncio.tasks import sleep
 from collections.abc import Collection, Mapping
 from functools import partial
-from itertools import islice
+from itertools import batched, islice
 from typing import TYPE_CHECKING
 
 from kstore.cluster.controller.alter_partition import IsrProposal
@@ -13,7 +13,7 @@ from kstore.cluster.controller.controller_decisions import UNCLEAN, ControllerDe
 from kstore.cluster.controller.plan import Plan
 from kstore.cluster.image import TOPIC_RESOURCE, BrokerImage, ClusterImage, PartitionImage, TopicImage
 from kstore.cluster.reassignment import is_reassigning, target_replicas
-from kstore.cluster.zk.pipeline import chunks_of, pipelined
+from kstore.cluster.zk.pipeline import pipelined
 from kstore.cluster.zk.znodes import TopicAssignment
 from kstore.errors import (
     CorruptMetadataError,
@@ -51,13 +51,13 @@ COMPLETIONS_AT_ONCE = 2000
 COMPLETION_PAUSE_S_PER_PARTITION, MAX_COMPLETION_PAUSE_S = 0.0004, 2
 
 # Partition -> the error of its change, or None if it succeeded.
-Results = dict[TopicPartition, KafkaError | None]
+type Results = dict[TopicPartition, KafkaError | None]
 
 
 class ControllerApi:
     def __init__(
         self,
-        context: "CoreContext",
+        context: CoreContext,
         broker: ClusterBroker,
         term: ControllerTerm,
         executor: PlanExecutor,
@@ -283,7 +283,7 @@ async def decide_reassignments(
     keeps_counts: bool = False,
 ) -> tuple[Plan, Refusals]:
     """`alter_reassignments` in slices. That gives the same plan, because a decision concerns one partition only."""
-    chunks = (dict(chunk) for chunk in chunks_of(targets.items(), DECISIONS_AT_ONCE))
+    chunks = (dict(chunk) for chunk in batched(targets.items(), DECISIONS_AT_ONCE))
     parts = await TimeSlices().map(partial(decisions.alter_reassignments, keeps_counts=keeps_counts), chunks)
     writes = {key: state for plan, _ in parts for key, state in plan.writes.items()}
     stop = tuple(each for plan, _ in parts for each in plan.stop)

@@ -31,7 +31,7 @@ FIRST_REBALANCE_S = 5
 
 
 class ControllerElection:
-    def __init__(self, context: "CoreContext", broker: ClusterBroker) -> None:
+    def __init__(self, context: CoreContext, broker: ClusterBroker) -> None:
         self._context = context
         self._broker = broker
         # The broker that is the controller, if known.

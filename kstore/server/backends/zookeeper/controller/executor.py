@@ -42,12 +42,12 @@ MIN_PAUSE_S, MAX_PAUSE_S = 1, 30
 LAST_RESPONSES_S = 5
 
 # Pending responses of brokers.
-Responses = list[asyncio.Future[ControllerResponse]]
+type Responses = list[asyncio.Future[ControllerResponse]]
 
 
 class PlanExecutor:
     def __init__(
-        self, context: "CoreContext", broker: ClusterBroker, term: ControllerTerm, on_response: ResponseHandler
+        self, context: CoreContext, broker: ClusterBroker, term: ControllerTerm, on_response: ResponseHandler
     ) -> None:
         self._context = context
         self._broker = broker

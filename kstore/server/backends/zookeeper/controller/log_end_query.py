@@ -34,7 +34,7 @@ log = logging.getLogger(__name__)
 FETCH_VERSION = 17
 LIST_OFFSETS_VERSION = 9
 
-LogEnds = dict[TopicPartition, dict[int, LogEnd]]
+type LogEnds = dict[TopicPartition, dict[int, LogEnd]]
 
 
 class LogEndReplies(NamedTuple):
@@ -213,7 +213,7 @@ async def _ask_epoch_ends(
     epochs: Mapping[TopicPartition, int],
     *,
     timeout_ms: int,
-) -> dict[TopicPartition, "FetchResponse.PartitionData"]:
+) -> dict[TopicPartition, FetchResponse.PartitionData]:
     topic_ids = {key: queries[key].topic_id for key in epochs}
     request = fetch_request({key: end_of_epoch(key.partition, epoch) for key, epoch in epochs.items()}, topic_ids)
     return results_in(await client.ask(request, FETCH_VERSION, timeout_ms=timeout_ms), topic_ids)

@@ -5,12 +5,12 @@ Kafka: KafkaController.processLeaderAndIsrResponseReceived, processTopicDeletion
 
 import logging
 from collections.abc import Sequence
+from itertools import batched
 from typing import TYPE_CHECKING
 
 from kstore.cluster.controller.broker_requests import BrokerRequest, ControllerResponse
 from kstore.cluster.controller.controller_decisions import ControllerDecisions
 from kstore.cluster.zk.cluster_znodes import TOPICS_DELETED_AT_ONCE
-from kstore.cluster.zk.pipeline import chunks_of
 from kstore.errors import NONE, KafkaStorageError
 from kstore.errors.names import error_name
 from kstore.model import TopicPartition
@@ -30,7 +30,7 @@ log = logging.getLogger(__name__)
 
 class BrokerResponses:
     def __init__(
-        self, context: "CoreContext", broker: ClusterBroker, term: ControllerTerm, executor: PlanExecutor
+        self, context: CoreContext, broker: ClusterBroker, term: ControllerTerm, executor: PlanExecutor
     ) -> None:
         self._context = context
         self._broker = broker
@@ -68,7 +68,7 @@ class BrokerResponses:
 
         async def remove(decisions: ControllerDecisions) -> None:
             removed = [name for name in names if name in decisions.deleting]
-            for chunk in chunks_of(removed, TOPICS_DELETED_AT_ONCE):
+            for chunk in batched(removed, TOPICS_DELETED_AT_ONCE):
                 await self._broker.cluster_znodes.delete_topics(chunk, self._term.controller_epoch)
                 for name in chunk:
                     log.info("topic %s: deleted", name)

@@ -6,7 +6,6 @@ Both are read from ZooKeeper at each election, because a configuration may have 
 
 import logging
 from collections.abc import Callable, Iterable, Mapping
-from typing import TypeVar
 
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.cluster.zk.configs import ConfigZnodes
@@ -19,7 +18,6 @@ from kstore.server.config.server_config import ServerConfig
 
 log = logging.getLogger(__name__)
 
-Value = TypeVar("Value")
 
 UNCLEAN = "unclean.leader.election.enable"
 MIN_ISR = "min.insync.replicas"
@@ -47,7 +45,7 @@ class TopicDurability:
         copies = await pipelined(lambda name: self._read(name, self._guaranteed, damaged=INT32_MAX), topics)
         return dict(zip(topics, copies, strict=True))
 
-    async def _read(self, name: str, evaluate: Callable[[Mapping[str, str]], Value], *, damaged: Value) -> Value:
+    async def _read[Value](self, name: str, evaluate: Callable[[Mapping[str, str]], Value], *, damaged: Value) -> Value:
         """Evaluates a topic's configuration. `damaged` is the safe value if it cannot be read."""
         resource = (TOPIC_RESOURCE, name)
         try:

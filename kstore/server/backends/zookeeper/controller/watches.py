@@ -29,7 +29,7 @@ Event = Callable[[ControllerDecisions], Awaitable[object]]
 
 class ControllerWatches:
     def __init__(
-        self, context: "CoreContext", broker: ClusterBroker, term: ControllerTerm, executor: PlanExecutor
+        self, context: CoreContext, broker: ClusterBroker, term: ControllerTerm, executor: PlanExecutor
     ) -> None:
         self._context = context
         self._broker = broker

@@ -2,6 +2,7 @@
 
 import operator
 from collections.abc import Callable, Collection, Iterable, Mapping
+from itertools import batched
 
 from kstore.clock import Clock
 from kstore.cluster.access.acl import Acl, Pattern, Permission
@@ -9,7 +10,7 @@ from kstore.cluster.access.rules import AccessRules, group_by_pattern
 from kstore.cluster.access.users import CredentialChanges, Credentials
 from kstore.cluster.zk import znodes
 from kstore.cluster.zk.client_calls import zookeeper_call
-from kstore.cluster.zk.pipeline import chunks_of, pipelined
+from kstore.cluster.zk.pipeline import pipelined
 from kstore.cluster.zk.registries import acl_znodes, user_znodes
 from kstore.cluster.zk.session import ZkSession
 from kstore.errors import CorruptMetadataError, KafkaError, RequestTimedOutError
@@ -24,7 +25,7 @@ PATTERNS_PER_REFRESH = 1000
 
 
 # The stored ACLs of a pattern and those of a request -> the ACLs to store.
-Combine = Callable[[frozenset[Acl], set[Acl]], frozenset[Acl]]
+type Combine = Callable[[frozenset[Acl], set[Acl]], frozenset[Acl]]
 
 
 class ZooKeeperAcls(ZnodeMirror[Pattern, frozenset[Acl]]):
@@ -63,7 +64,7 @@ class ZooKeeperAcls(ZnodeMirror[Pattern, frozenset[Acl]]):
                 failures[pattern] = drop_frames(error)
 
         # Many patterns change at once, because each broker lists all notifications whenever there are new ones.
-        for patterns in chunks_of(changed, PATTERNS_PER_REFRESH):
+        for patterns in batched(changed, PATTERNS_PER_REFRESH):
             await pipelined(change, patterns)
             await self.refresh()
         return failures

@@ -12,7 +12,6 @@ import math
 from abc import ABC, abstractmethod
 from asyncio.tasks import sleep
 from collections.abc import Callable, Collection, Coroutine, Iterable
-from typing import Generic, TypeVar
 
 from kstore.clock import Clock
 from kstore.cluster.zk.notifications import Notifications, Unread
@@ -27,8 +26,7 @@ RETRY_S = 0.5
 REREAD_INTERVAL_S = 30
 REREAD_KEYS = 200
 
-Key = TypeVar("Key")
-StartTask = Callable[[Coroutine[object, None, None]], asyncio.Task[None]]
+type StartTask = Callable[[Coroutine[object, None, None]], asyncio.Task[None]]
 
 
 def pause_after_listing_s(notifications: int) -> float:
@@ -37,7 +35,7 @@ def pause_after_listing_s(notifications: int) -> float:
     return min(notifications / 5000, 1)
 
 
-class ChangeListener(ABC, Generic[Key]):
+class ChangeListener[Key](ABC):
     # How often it looks for notifications without a reason.
     _interval_s: float = REREAD_INTERVAL_S
 

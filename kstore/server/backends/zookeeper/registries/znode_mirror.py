@@ -2,17 +2,14 @@
 
 from abc import abstractmethod
 from collections.abc import Collection
-from typing import Generic, TypeVar
 
 from kstore.cluster.zk.client_calls import zookeeper_call
 from kstore.cluster.zk.pipeline import pipelined
 from kstore.errors import CorruptMetadataError
-from kstore.server.backends.zookeeper.registries.change_listener import ChangeListener, Key
-
-Value = TypeVar("Value")
+from kstore.server.backends.zookeeper.registries.change_listener import ChangeListener
 
 
-class ZnodeMirror(ChangeListener[Key], Generic[Key, Value]):
+class ZnodeMirror[Key, Value](ChangeListener[Key]):
     """A damaged znode fails the first update with CorruptMetadataError. Later it is logged, and its value stays."""
 
     _has_loaded = False
