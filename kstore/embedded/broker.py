@@ -16,6 +16,7 @@ from kstore.common.times import Time
 from kstore.embedded.broker_host import BrokerHost
 from kstore.embedded.log import Log, OpenLogs
 from kstore.embedded.options import OptionValue, codec, require_options, topic_configs
+from kstore.embedded.partition_source import PartitionSource
 from kstore.embedded.partitioner import partition_of
 from kstore.embedded.paths.home import MEMORY, check_path, expand_home
 from kstore.embedded.paths.memory_directory import discard, memory_directory
@@ -184,10 +185,10 @@ class Broker(Closable):
         context = self._host.app.context
         known = range(len(self._host.call_locked(lambda: find_topic(context.topics.image, topic)).partitions))
 
-        def log_of(number: int) -> Log:
-            return Log(self._host, self._partition(topic, number), compression=0)
+        def source_of(number: int) -> PartitionSource:
+            return PartitionSource(self._host, self._partition(topic, number))
 
-        return Scan(topic_ranges(log_of, known, partitions, offset, until), since, before, isolation)
+        return Scan(topic_ranges(source_of, known, partitions, offset, until), since, before, isolation)
 
     def partition_for(self, topic: str, key: bytes | str) -> int:
         """Returns the partition to which Kafka's producers send a record with this key."""

@@ -8,10 +8,19 @@ from kstore.embedded.message import Data, Headers
 from kstore.embedded.reading.lookup import Place
 from kstore.replica.partition import Partition
 
-class LogCallsCore:
-    _encoder: Encoder
-    _partition: Partition | None
+class WritableSourceCore:
+    encoder: Encoder
+    partition: Partition | None
 
+    # The steps that `PartitionSource` and `SharedSource` add:
+
+    def append_batch(self, data: bytearray, now_ms: int, expected_offset: int | None, builder: BatchBuilder) -> int:
+        """Appends the batch that `builder` has built, and returns its first offset."""
+
+    def find_record(self, offset: int, place: Place | None = None) -> Record | None:
+        """The record with `offset` if a single read finds it."""
+
+class LogCallsCore:
     def append(
         self,
         value: Data,
@@ -43,13 +52,7 @@ class LogCallsCore:
         damaged.
         """
 
-    # The steps that `Log` in `log.py` adds or inherits:
-
-    def _append_batch(self, data: bytearray, now_ms: int, expected_offset: int | None, builder: BatchBuilder) -> int:
-        """Appends the batch that `builder` has built, and returns its first offset."""
-
-    def _find_record(self, offset: int, place: Place | None = None) -> Record | None:
-        """The record with `offset` if a single read finds it."""
+    # The steps that `Log` in `log.py` inherits:
 
     def _get(self, wanted: int) -> Record:
         """`log[offset]` in the cases that the native look-up leaves out."""

@@ -13,11 +13,18 @@ from kstore.embedded.encoder import delayed_headers
 cdef object MAX_OFFSET = INT64_MAX
 
 
+cdef class WritableSourceCore:
+    """The fields of `WritableSource` that each call needs."""
+
+    cdef public object host
+    # None in a shared log.
+    cdef public PartitionCore partition
+    cdef public Encoder encoder
+
+
 @cython.auto_pickle(True)  # for `copy.copy`
 cdef class LogCallsCore:
-    cdef public object _host
-    cdef public PartitionCore _partition
-    cdef public Encoder _encoder
+    cdef public WritableSourceCore _source
 
     def append(self, value, *, key=None, headers=(), timestamp_ms=None, expected_offset=None, not_before=None):
         """Appends a record and returns its offset.
@@ -29,24 +36,26 @@ cdef class LogCallsCore:
 
         A queue hands the record out only from `not_before` on, which is a time, or a timedelta from now.
         """
-        host = self._host
-        cdef int64_t now_ms = self._encoder.now_ms()
+        cdef WritableSourceCore source = self._source
+        host = source.host
+        cdef int64_t now_ms = source.encoder.now_ms()
         if not_before is not None:
             headers = delayed_headers(headers, not_before, now_ms)
-        cdef BatchBuilder builder = self._encoder.new_builder()
-        self._encoder.add(builder, value, key, headers, timestamp_ms, now_ms)
+        cdef BatchBuilder builder = source.encoder.new_builder()
+        source.encoder.add(builder, value, key, headers, timestamp_ms, now_ms)
         cdef bytearray data = builder.build()
         if isinstance(host, HostCore):
-            return (<HostCore>host).append_batch(self._partition, data, now_ms, expected_offset, builder).first_offset
-        return self._append_batch(data, now_ms, expected_offset, builder)
+            return (<HostCore>host).append_batch(source.partition, data, now_ms, expected_offset, builder).first_offset
+        return source.append_batch(data, now_ms, expected_offset, builder)
 
     def __getitem__(self, offset):
-        host = self._host
+        cdef WritableSourceCore source = self._source
+        host = source.host
         if type(offset) is int and offset < MAX_OFFSET and offset >= 0:
             if isinstance(host, HostCore):
-                record = (<HostCore>host).record_at(self._partition, offset, None)
+                record = (<HostCore>host).record_at(source.partition, offset, None)
             else:
-                record = self._find_record(offset)
+                record = source.find_record(offset)
             if record is not None:
                 return record
         return self._get(offset)

@@ -1,4 +1,4 @@
-"""Methods for reading, which all logs have."""
+"""Methods for reading, which all logs have. They get the records from the source that the log contains."""
 
 import json  # noqa: F401  `Record.json` must find it loaded.
 import os
@@ -12,7 +12,8 @@ from kstore._native.storage.new_files import check_link
 from kstore.common.late_imports import load
 from kstore.common.times import Duration, Time, seconds_of, timestamp_ms_of
 from kstore.embedded.paths.home import expand_home
-from kstore.embedded.reading.arguments import limit_of, offset_of
+from kstore.embedded.process.closing import Closable
+from kstore.embedded.reading.arguments import READER_NAME, limit_of, offset_of
 from kstore.embedded.reading.cursor import Cursor
 from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
 from kstore.embedded.reading.progress import Progress
@@ -27,42 +28,58 @@ from kstore.model import LONG_MAX
 
 if TYPE_CHECKING:
     import socket
+    from typing import Unpack
 
+    from kstore.embedded.queues.queue import Queue
+    from kstore.embedded.queues.settings import QueueOptions
     from kstore.embedded.reading.views.scan import Scan
 
-READER_NAME = r"[A-Za-z0-9._-]{1,200}"
 
-
-class ReadableLog(Source):
+class ReadableLog(Closable):
     """The records of one partition. `Log` can also write, `ReadonlyLog` reads the files of another process.
 
     A log has no `len`, because compaction and transactions leave offsets without records.
     """
 
+    _source: Source
+
+    @property
+    def path(self) -> str:
+        """The directory that contains the log's segment files."""
+        return self._source.path
+
+    @property
+    def size_in_bytes(self) -> int:
+        """The total size of the log's segments, without their indexes."""
+        return self._source.size_in_bytes
+
     @property
     def topic(self) -> str:
         """The name of the log's topic."""
-        return self._topic_partition.topic
+        return self._source.topic_partition.topic
 
     @property
     def partition(self) -> int:
         """The number of the log's partition."""
-        return self._topic_partition.partition
+        return self._source.topic_partition.partition
 
     @property
     def start_offset(self) -> int:
         """The first offset that can be read."""
-        return self._bounds()[0]
+        return self._source.bounds()[0]
 
     @property
     def end_offset(self) -> int:
         """The offset that follows the last readable record. Records whose write still waits for the disk become
         readable after their flush.
         """
-        return self._bounds()[1]
+        return self._source.bounds()[1]
 
     def __repr__(self) -> str:
-        return f"<{type(self).__name__} {self._topic_partition} in {self.path!r}>"
+        return f"<{type(self).__name__} {self._source.topic_partition} in {self.path!r}>"
+
+    def _check(self) -> None:
+        self._source.check_open()
 
     # --- single records ---
 
@@ -73,9 +90,8 @@ class ReadableLog(Source):
         Raises NoSuchRecordError, which is an IndexError, if there is no such record, and CorruptRecordError if it is
         damaged.
         """
-        if type(offset) is int and 0 <= offset < LONG_MAX and (record := self._find_record(offset)) is not None:
-            return record
-        return self._get(offset)
+        record = self._source.find_record(offset) if type(offset) is int and 0 <= offset < LONG_MAX else None
+        return self._get(offset) if record is None else record
 
     def _get(self, wanted: int) -> Record:
         if isinstance(wanted, slice):
@@ -85,35 +101,37 @@ class ReadableLog(Source):
                 start = f"max(log.start_offset, {start})"
             raise TypeError(f"a log cannot be sliced: use log.read({start}, {stop})")
         offset = offset_of("the offset in log[offset]", wanted)
-        start_offset, end_offset = self._bounds()
+        start_offset, end_offset = self._source.bounds()
         if offset < 0:
             offset += self._before_last_markers(start_offset, end_offset)
         why = f"the log has the offsets [{start_offset}, {end_offset})"
         try:
             if start_offset <= offset < end_offset:
-                if (record := self._record_at(offset)) is None:
-                    why = "it is a transaction marker" if self._is_marker(offset) else "compaction has removed it"
+                if (record := self._source.record_at(offset)) is None:
+                    why = (
+                        "it is a transaction marker" if self._source.is_marker(offset) else "compaction has removed it"
+                    )
                 elif wanted < 0 and self._is_uncommitted(offset):
                     why = f"offset {offset} belongs to an open or aborted transaction"
                 else:
                     return record
         except OffsetOutOfRangeError:
             why = "it was just deleted"
-        raise NoSuchRecordError(f"{self._topic_partition} has no record at offset {wanted}: {why}")
+        raise NoSuchRecordError(f"{self._source.topic_partition} has no record at offset {wanted}: {why}")
 
     def _is_uncommitted(self, offset: int) -> bool:
-        header = self._header_at(offset)
+        header = self._source.header_at(offset)
         if (
             header is None
             or not header.attributes & TRANSACTIONAL
-            or (batch := batch_from(self._fetch, offset)) is None
+            or (batch := batch_from(self._source.fetch, offset)) is None
         ):
             return False
-        committed = self._committed_finder()(offset, offset + 1)
+        committed = self._source.committed_finder()(offset, offset + 1)
         return committed.end_offset <= offset or not committed.has(batch)
 
     def _before_last_markers(self, start_offset: int, end_offset: int) -> int:
-        while end_offset > start_offset and self._is_marker(end_offset - 1):
+        while end_offset > start_offset and self._source.is_marker(end_offset - 1):
             end_offset -= 1
         return end_offset
 
@@ -122,7 +140,7 @@ class ReadableLog(Source):
         since_ms = timestamp_ms_of("timestamp_ms", timestamp_ms)
         if since_ms < 0:
             raise ValueError(f"the timestamp {timestamp_ms} is before 1970")
-        return self._find(since_ms)
+        return self._source.offset_for_timestamp(since_ms)
 
     # --- many records ---
 
@@ -179,11 +197,30 @@ class ReadableLog(Source):
         The cursor stores its position in a file. Pass `name` to keep that file in the log's directory, or `path` to
         choose the file yourself. A read-only log requires `path`.
         """
-        return Cursor(self, self._reader_file("cursor", name, path))._open()
+        return Cursor(self._source, self._reader_file("cursor", name, path))._open()
+
+    def queue(
+        self, name: str | None = None, *, path: str | os.PathLike[str] | None = None, **options: Unpack[QueueOptions]
+    ) -> Queue:
+        """Opens a queue, which hands out each record as a job to one of its workers. A new queue begins at the start of
+        the log.
+
+        The queue stores its state in a file. Pass `name` to keep that file in the log's directory, or `path` to choose
+        the file yourself. A read-only log requires `path`.
+        """
+        return self._new_queue(name, path, options)._open()
+
+    def _new_queue(self, name: str | None, path: str | os.PathLike[str] | None, options: QueueOptions) -> Queue:
+        load("kstore.embedded.queues.queue")
+        from kstore.embedded.queues.queue import Queue
+        from kstore.embedded.queues.settings import settings_of
+
+        file = os.path.realpath(self._reader_file("queue", name, path))
+        return Queue(self._source, file, self._source.clock(), settings_of(options))
 
     def _reader_file(self, kind: str, name: str | None, path: str | os.PathLike[str] | None) -> str:
         """The absolute path of a cursor's or a queue's file. `kind` is one of these two words."""
-        self._check()
+        self._source.check_open()
         if path is not None:
             file = os.path.abspath(expand_home(path, os.path.isfile))
             if os.path.realpath(os.path.dirname(file)) in (self.path, os.path.dirname(self.path)):
@@ -222,13 +259,13 @@ class ReadableLog(Source):
         load("kstore.embedded.reading.views.scan")
         from kstore.embedded.reading.views.scan import Scan
 
-        return Scan([(self, offset, until)], since, before, isolation)
+        return Scan([(self._source, offset, until)], since, before, isolation)
 
     def table(self) -> Table:
         """Returns a mapping from each key to its latest value. The table reads the whole log once, and then keeps up
         with new records.
         """
-        return Table(self)
+        return Table(self._source)
 
     def send_slice(self, sock: socket.socket, offset: int, max_bytes: int) -> Sent:
         """Sends whole batches to a socket with sendfile, beginning with the batch that contains `offset`.
@@ -237,7 +274,7 @@ class ReadableLog(Source):
         next call. Raises OSError if the socket fails, and ValueError if the socket is non-blocking.
         """
         piece = Slice(
-            self._fetch(offset_of("offset", offset), offset_of("max_bytes", max_bytes)), offset, self.end_offset
+            self._source.fetch(offset_of("offset", offset), offset_of("max_bytes", max_bytes)), offset, self.end_offset
         )
         send(sock, piece)
         return Sent(piece.size, piece.next_offset)
@@ -246,11 +283,18 @@ class ReadableLog(Source):
         return os.path.abspath(self.path)
 
     def _reading(self, offset: int | None, until: int | None, isolation: Isolation = READ_UNCOMMITTED) -> Progress:
-        find_committed = self._isolate(isolation)
-        offset, until, hold = self._held_range(offset, until)
-        return Progress(self, offset, until, find_committed, hold=hold, expects_no_transaction=True)
+        find_committed = self._source.isolate(isolation)
+        offset, until, hold = self._source.held_range(offset, until)
+        return Progress(self._source, offset, until, find_committed, hold=hold, expects_no_transaction=True)
 
     def _following(self, offset: int | None, isolation: Isolation) -> Progress:
-        find_committed = self._isolate(isolation)
-        offset = self.end_offset if offset is None else self._range(offset, None)[0]
-        return Progress(self, offset, None, find_committed, self._truncation_watch(offset), expects_no_transaction=True)
+        find_committed = self._source.isolate(isolation)
+        offset = self.end_offset if offset is None else self._source.checked_range(offset, None)[0]
+        return Progress(
+            self._source,
+            offset,
+            None,
+            find_committed,
+            self._source.truncation_watch(offset),
+            expects_no_transaction=True,
+        )

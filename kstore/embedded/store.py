@@ -30,6 +30,7 @@ from kstore.embedded.options import (
     topic_configs,
     warn_of_large_segments,
 )
+from kstore.embedded.partition_source import PartitionSource
 from kstore.embedded.partitioner import partition_of
 from kstore.embedded.paths.directories import refuse_archives
 from kstore.embedded.paths.home import MEMORY, check_path, expand_home, is_store_address
@@ -349,7 +350,7 @@ class LogStore(Closable):
     def _check_retention(self, topic: str, options: LogOptions) -> None:
         if any(name.startswith(("retention", "segment", "cleanup")) for name in options):
             with suppress(KstoreError):  # The change has been made, even if the partition is offline.
-                warn_of_large_segments(f"topic {topic}", self.log(topic)._config)
+                warn_of_large_segments(f"topic {topic}", self.log(topic)._source.config)
 
     def grow(self, topic: str, partitions: int, *, force: bool = False) -> None:
         """Adds partitions to a topic, so that it has `partitions` in total.
@@ -362,7 +363,7 @@ class LogStore(Closable):
         """
         if not force and partitions > (count := self.topics.get(topic, partitions)):
             logs = (self.log(topic, number) for number in range(count))
-            if any(log._config.compact and log.end_offset > log.start_offset for log in logs):
+            if any(log._source.config.compact and log.end_offset > log.start_offset for log in logs):
                 raise InvalidPartitionsError(
                     f"{topic} is compacted and has records, whose keys would move to other partitions; copy the"
                     " records into a new topic, or pass force=True"
@@ -421,12 +422,10 @@ class LogStore(Closable):
         """
         known = range(len(find_topic(self._host.call_locked(lambda: self._host.metadata.image), topic).partitions))
 
-        def log_of(number: int) -> Log:
-            return Log(
-                self._host, self._host.call_locked(lambda: self._host.replicas.get(topic, number)), compression=0
-            )
+        def source_of(number: int) -> PartitionSource:
+            return PartitionSource(self._host, self._host.call_locked(lambda: self._host.replicas.get(topic, number)))
 
-        return Scan(topic_ranges(log_of, known, partitions, offset, until), since, before, isolation)
+        return Scan(topic_ranges(source_of, known, partitions, offset, until), since, before, isolation)
 
     def partition_for(self, topic: str, key: bytes | str) -> int:
         """Returns the partition to which Kafka's producers send a record with this key."""

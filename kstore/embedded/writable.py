@@ -1,127 +1,45 @@
 """Methods for writing, which a log with one owner and a shared log have in common."""
 
-import logging
 import os
-from abc import abstractmethod
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
-from time import monotonic, thread_time
-from typing import TYPE_CHECKING, NamedTuple, Protocol, Self
-from weakref import ref
+from typing import TYPE_CHECKING, Self
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
-from kstore._native.compression_types import GZIP, PRODUCER_COMPRESSION
-from kstore._native.monitor import Monitor
 from kstore._native.storage.new_files import open_file
 from kstore.common.late_imports import load
-from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.common.times import Duration, milliseconds_of
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
-from kstore.embedded.encoder import Encoder
+from kstore.embedded.finished_records import Background, BackgroundDeletion, finished_offset
 from kstore.embedded.log_calls import LogCallsCore
 from kstore.embedded.message import Data, Message
 from kstore.embedded.options import Reader
-from kstore.embedded.process.closing import Closable, Parts
-from kstore.embedded.queues.queue_source import QueueSource
+from kstore.embedded.process.closing import Parts
+from kstore.embedded.readable import ReadableLog
 from kstore.embedded.reading.arguments import offset_of
+from kstore.embedded.writable_source import AppendBatch, WritableSource
 from kstore.errors import ClosedError, KafkaStorageError, MessageTooLargeError, RecordListTooLargeError
-from kstore.log.config import LogConfig
-from kstore.log.partition.append import AppendRules
-from kstore.log.storage.disk_space import NO_SPACE, FileSystemSize
+from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.reader_files import find_readers, sync_readers
 from kstore.model import LONG_MAX
-from kstore.replica.partition import Partition
 
 if TYPE_CHECKING:
     from kstore.embedded.queues.finished import NamedReaders
 
-_rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=24 * 3600)
 
-# Failed jobs get a warning once they keep so much, or a segment.
-WARNING_BYTES = 1024 * 1024
-# The background work rests so many times as long as its last look for finished records has taken.
-REST_FACTOR = 50
-
-# (batch, now_ms, expected_offset, its builder) -> its first offset
-type AppendBatch = Callable[[bytearray, int, int | None, BatchBuilder], int]
-
-
-class UnflushedWrites(NamedTuple):
-    """For a writer of a durable log that lets many appends share one flush. Neither refers to the log's object."""
-
-    append: AppendBatch
-    # Makes the records below an offset durable.
-    flush_to: Callable[[int], None]
-    # Lets the disk begin with the records that are written so far, without waiting for it.
-    start_writeback: Callable[[], None]
-
-
-class Background(Protocol):
-    before_background_work: Callable[[], object]
-
-    def tend(self, *, is_background: bool = False) -> None: ...
-
-
-class WritableLog(LogCallsCore, QueueSource, Closable):
+class WritableLog(LogCallsCore, ReadableLog):
     """`LogCallsCore` has `append` and `log[offset]`."""
 
+    _source: WritableSource
     # The option `delete_finished`.
     _readers: NamedReaders | None = None
     _deletes_at_close = False
-    _next_look_s = 0.0
 
-    def _prepare_writing(self, compression: int, level: int | None, warnings_given: set[str]) -> None:
-        config = self._config
-        if config.target_compression != PRODUCER_COMPRESSION:
-            # Use the compression of the topic, so that the append does not recompress the batches.
-            compression, level = config.target_compression, config.compression_level
-        if compression:
-            load("kstore._native.compression", "kstore._native.decompression")
-        if compression == GZIP:
-            load("zlib_ng.zlib_ng")  # The background thread compacts with it, and must not import.
-        self._encoder = Encoder(compression, level, Message, warnings_given, self._clock())
-        # The encoder must not keep this object alive. Only a log with a partition can get another configuration.
-        partition = self._partition
-        self._encoder.retention_ms = lambda: _retention_of(config if partition is None else partition.log.config)
+    def __init__(self, source: WritableSource) -> None:
+        self._source = source
         self._batches = Parts(has_ended)
-
-    @property
-    @abstractmethod
-    def _config(self) -> LogConfig: ...
-
-    @abstractmethod
-    def _batch_writer(self) -> tuple[Monitor, AppendBatch, Partition | AppendRules]:
-        """The lock that an append needs, a function that appends without a reference to this object, and its rules."""
-
-    @abstractmethod
-    def _unflushed_writes(self) -> UnflushedWrites | None:
-        """None unless each append of this process has to be flushed by its caller's thread."""
-
-    @abstractmethod
-    def _tend(self) -> None: ...
-
-    @abstractmethod
-    def _delete_before(self, offset: int) -> int: ...
-
-    @abstractmethod
-    def _delete_in_background(self, offset: int) -> None:
-        """As `delete_before`. The background work that follows deletes the files."""
-
-    @abstractmethod
-    def _first_segment_end(self) -> int:
-        """LONG_MAX if the first segment is the active one."""
-
-    def _has_own_root(self) -> bool:
-        """False if the directory above the partition belongs to a store or a broker."""
-        return True
-
-    def _is_compacted(self) -> bool:
-        return self._config.compact
-
-    def _retention_ms(self) -> int:
-        return _retention_of(self._config)
 
     # --- appending ---
 
@@ -131,14 +49,14 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         Each message is a plain value, a `Message`, or a `Record` from another log. The whole batch must fit into
         `max_message_bytes`. Raises the same errors as `append`.
         """
-        return self._encode_all(messages, expected_offset)(self._append_batch)
+        return self._encode_all(messages, expected_offset)(self._source.append_batch)
 
     def _encode_all(
         self, messages: Iterable[Data | Message | Record], expected_offset: int | None
     ) -> Callable[[AppendBatch], range]:
         """Returns the second half of `extend`, which may be repeated."""
-        now_ms = self._clock().now_ms()
-        builder = self._encoder.encode_all(messages, now_ms)
+        now_ms = self._source.clock().now_ms()
+        builder = self._source.encoder.encode_all(messages, now_ms)
         return partial(self._extend, builder.build() if builder.count else None, builder, now_ms, expected_offset)
 
     def _extend(
@@ -175,14 +93,15 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         pending.result()  # its offset
         """
         self._check()
-        config, (lock, append, rules_source), clock = self._config, self._batch_writer(), self._clock()
-        append, flush_to, start_writeback = self._unflushed_writes() or (append, None, lambda: None)
+        source = self._source
+        config, (lock, append, rules_source), clock = source.config, source.batch_writer(), source.clock()
+        append, flush_to, start_writeback = self._source.unflushed_writes() or (append, None, lambda: None)
         batch = Batch(
-            self._encoder,
+            self._source.encoder,
             lambda data, builder: append(data, clock.now_ms(), None, builder),
             flush_to,
             start_writeback,
-            f"the log {self._topic_partition}",
+            f"the log {self._source.topic_partition}",
             lock,
             rules_source,
             linger_ms=milliseconds_of("linger_ms", linger_ms),
@@ -210,16 +129,16 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         the disk fails.
         """
         offset = offset_of("offset", offset)
-        self._check_intact()
+        self._source.check_intact()
         try:
             if offset > self.start_offset:
-                sync_readers(find_readers(self.path, has_own_root=self._has_own_root()))
+                sync_readers(find_readers(self.path, has_own_root=self._source.has_own_root()))
         except OSError as error:
             if error.errno is None:
                 raise  # It comes from a signal handler, like TimeoutError.
             if error.errno not in NO_SPACE:
-                raise KafkaStorageError(f"flushing the readers of {self._topic_partition}: {error}") from error
-        return self._delete_before(offset)
+                raise KafkaStorageError(f"flushing the readers of {self._source.topic_partition}: {error}") from error
+        return self._source.delete_before(offset)
 
     def delete_finished(self, *readers: Reader) -> int:
         """Deletes the records that all queues and cursors have finished, and returns the new start offset.
@@ -235,51 +154,20 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
             from kstore.embedded.queues.finished import NamedReaders
 
             named = NamedReaders([*readers, *(named or ())])
-        offset = self._finished_offset(named, self.start_offset + 1)
-        return self.start_offset if offset is None else self._delete_before(offset)
-
-    def _finished_offset(self, readers: NamedReaders, least: int) -> int | None:
-        if not self._may_delete_finished():
-            return None
-        return readers.finished_offset(self, least=least, warning_bytes=min(WARNING_BYTES, self._config.segment_bytes))
-
-    def _may_delete_finished(self) -> bool:
-        if self._config.delete or not self._config.compact:
-            return True
-        line = (
-            '%s: delete_finished deletes nothing with cleanup_policy="compact". With "compact,delete" it would also'
-            " delete the current values of a table"
-        )
-        _rarely.log(self.path, logging.WARNING, line, self.path)
-        return False
+        offset = finished_offset(self._source, named, self.start_offset + 1)
+        return self.start_offset if offset is None else self._source.delete_before(offset)
 
     def _delete_after(self, readers: NamedReaders | None, host: Background, background: bool) -> Self:
+        """Applies the option `delete_finished`."""
         if readers is not None:
-            self._readers, self._deletes_at_close, reference = readers, background, ref(self)
-            host.before_background_work = lambda: (log := reference()) and log._free_segments(readers)
-            # A program may always end without `close`, and before the first round of its background thread.
-            with suppress(KafkaStorageError):  # It is logged, and a full disk must not keep the workers out.
-                if self._may_delete_finished() and background and self._free_segments(readers):
-                    host.tend(is_background=True)
+            self._readers, self._deletes_at_close = readers, background
+            BackgroundDeletion(self._source, readers).start(host, background)
         return self
-
-    def _free_segments(self, readers: NamedReaders) -> bool:
-        """True after a deletion. That takes fsyncs, so it waits for a whole segment unless the disk is nearly full."""
-        disk, began_s = FileSystemSize(self.path), thread_time()
-        with suppress(ClosedError):
-            least = max(self.start_offset + 1, 0 if disk.available < disk.margin else self._first_segment_end())
-            if least <= self.end_offset and monotonic() >= self._next_look_s:
-                offset = self._finished_offset(readers, least)
-                self._next_look_s = monotonic() + REST_FACTOR * (thread_time() - began_s)
-                if offset is not None:
-                    self._delete_in_background(offset)
-                    return True
-        return False
 
     def _reader_file(self, kind: str, name: str | None, path: str | os.PathLike[str] | None) -> str:
         file = super()._reader_file(kind, name, path)
         if self._readers is not None:
-            if not self._readers.covers(self, file):
+            if not self._readers.covers(self._source, file):
                 raise ValueError(f"add {file!r} to delete_finished, or the records of this {kind} may be deleted")
             with suppress(FileExistsError):  # An empty file keeps all records until the first commit.
                 os.close(open_file(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL))
@@ -291,7 +179,7 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         """
         if self._readers is not None:
             self.delete_finished()
-        self._tend()
+        self._source.tend()
 
     def _last_writes(self) -> list[Callable[[], object]]:
         """The first steps of `close`."""
@@ -300,12 +188,8 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
     def _delete_at_close(self) -> None:
         if self._readers is not None and self._deletes_at_close:
             with suppress(ClosedError):
-                if (offset := self._finished_offset(self._readers, self.start_offset + 1)) is not None:
-                    self._delete_in_background(offset)
-
-
-def _retention_of(config: LogConfig) -> int:
-    return config.retention_ms if config.delete else -1
+                if (offset := finished_offset(self._source, self._readers, self.start_offset + 1)) is not None:
+                    self._source.delete_in_background(offset)
 
 
 def has_ended(batch: Batch) -> bool:

@@ -36,8 +36,12 @@ class Owner:
             self.opened.create(name, exist_ok=True, **options)
         self.logs = {name: self.opened.log(name) for name in self.topics}
 
+    @property
+    def host(self) -> Any:
+        return self.opened._host
+
     def do[Result](self, function: Callable[[], Result]) -> Result:
-        result: Result = self.opened._host.call_locked(function)
+        result: Result = self.host.call_locked(function)
         return result
 
     def configure_cleaner(self, **values: Any) -> None:
@@ -66,11 +70,15 @@ _reserve = shutil.ignore_patterns("*reserve*")
 
 
 class SingleOwner(Owner):
+    @property
+    def host(self) -> Any:
+        return self.opened._source.host
+
     def _open(self) -> None:
         ((name, options),) = self.topics.items()
         self.opened = kstore.Log.open(self.path, clock=self.clock, **options)
-        self.manager, self.logs = self.opened._host.logs, {name: self.opened}
-        self.opened._host.add_cleaner()  # A log that is not compacted opens without one, but the year drives it itself.
+        self.manager, self.logs = self.host.logs, {name: self.opened}
+        self.host.add_cleaner()  # A log that is not compacted opens without one, but the year drives it itself.
 
 
 class BrokerOwner(Owner):

@@ -72,7 +72,7 @@ class Topic:
                 self.end_transactions()
 
     def _write_batch(self, producer_id: int | None) -> None:
-        random, now_ms, first_offset = self.random, self.now_ms, self.log._partition.log.log_end_offset
+        random, now_ms, first_offset = self.random, self.now_ms, self.log._source.partition.log.log_end_offset
         producer: dict[str, Any] = {}
         if producer_id is not None:
             sequence = len(self.model.open.get(producer_id, ()))
@@ -83,16 +83,19 @@ class Topic:
             value = None if random.random() < 0.15 else VALUE + random.randbytes(30)
             builder.append(now_ms, key, value)
             self.model.append(offset, key, value, now_ms, producer_id)
-        self.log._host.append(self.log._partition, builder.build(), now_ms, first_offset)
+        self.log._source.host.append(self.log._source.partition, builder.build(), now_ms, first_offset)
 
     def end_transactions(self) -> None:
         for producer_id in list(self.model.open):
             self._end(producer_id, commit=self.random.random() < 0.6)
 
     def _end(self, producer_id: int, *, commit: bool) -> None:
-        data, append = marker(producer_id, commit=commit, timestamp=self.now_ms), self.log._partition.append_as_leader
+        data, append = (
+            marker(producer_id, commit=commit, timestamp=self.now_ms),
+            self.log._source.partition.append_as_leader,
+        )
         self.owner.do(lambda: append(data, 0, len(data), required_acks=1, now_ms=self.now_ms, origin=COORDINATOR))
-        if self.log._config.flush_messages == 1:
+        if self.log._source.config.flush_messages == 1:
             self.log.flush()
         self.model.end_transaction(producer_id, self.now_ms, commit=commit)
 
@@ -149,7 +152,7 @@ class Topic:
 
     def check_table(self) -> None:
         start_offset = self.log.start_offset
-        self.model.check_start(start_offset, self.now_ms, self.log._partition.log.size_in_bytes)
+        self.model.check_start(start_offset, self.now_ms, self.log._source.partition.log.size_in_bytes)
         self.model.check_nothing_left_early(set(self.stored_offsets()), start_offset, self.now_ms)
         # A start may forget an open transaction whose records have all expired. It then holds no reader back.
         tables = [self.model.table(start_offset, known_from=offset) for offset in (0, start_offset)]
@@ -175,7 +178,7 @@ class Topic:
         size = sum(file.stat().st_size for file in files)
         live = 0 if config.delete else len(self.model.table(self.log.start_offset))
         assert size <= 2 * live * RECORD_BYTES + 4000, f"{size} bytes for {live} keys"
-        dirty = len(self.log._partition.log.segments.above(self.log._partition.log.first_dirty_offset))
+        dirty = len(self.log._source.partition.log.segments.above(self.log._source.partition.log.first_dirty_offset))
         assert not dirty or config.delete or config.max_compaction_lag_ms == LONG_MAX
         segments = 6 + dirty + 4 * size // config.segment_bytes
         assert len(files) <= 5 * segments, f"{len(files)} files for {size} bytes"

@@ -16,11 +16,11 @@ from tests.marks import slow
 
 def cut_power(log, lost):
     """The cursor's file has reached the disk, but the last records have not, unless they were just flushed."""
-    if (thread := log._host._maintenance) is not None:
+    if (thread := log._source.host._maintenance) is not None:
         thread.stop()  # It flushes and deletes records.
     end_offset = max(log.flushed_offset, log.start_offset, log.end_offset - lost)
-    tail = log._fetch(end_offset, 1)
-    log._host.abandon()
+    tail = log._source.fetch(end_offset, 1)
+    log._source.host.abandon()
     if not isinstance(tail, bytes):
         os.truncate(tail.path, tail.position + 9)
 
@@ -68,4 +68,4 @@ def test_logger_forwards_each_stored_reading_without_help(tmp_path, caplog, file
                     log._deletes_at_close = False
                     cut_power(log, lost)
         assert [record.json()[0] for record in broker.log(logger.TOPIC)] == stored
-    assert fills_disk or kstore.Log.open(path, readonly=True).start_offset == log._partition.log.log_end_offset
+    assert fills_disk or kstore.Log.open(path, readonly=True).start_offset == log._source.partition.log.log_end_offset

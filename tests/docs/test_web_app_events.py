@@ -22,7 +22,7 @@ from tests.judge.gunicorn import ROOT, gunicorn
 STOPPED_IMPORT = """
 import os, signal, sys, kstore
 log = kstore.Log.open(sys.argv[1], shared=True, delete_finished="mailer")
-log._host.run_exclusive(os.kill, os.getpid(), signal.SIGSTOP)
+log._source.host.run_exclusive(os.kill, os.getpid(), signal.SIGSTOP)
 """
 
 

@@ -88,7 +88,7 @@ def compacted_log(path) -> kstore.Log:
     log = open_log(path, cleanup_policy="compact", segment_bytes=1000, min_cleanable_dirty_ratio=0.01)
     for number in range(100):
         log.append(str(number), key=str(number % 3))
-    log._host.clock.advance(hours=1)
+    log._source.host.clock.advance(hours=1)
     log.tend()
     assert next(log.read()).offset > 50
     return log

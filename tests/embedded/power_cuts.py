@@ -39,7 +39,7 @@ class Machine(ExitStack):
         return log.cursor(path=Path(self.log.path, "reader.cursor"))
 
     def crash(self, end_offset, *, starts=True):
-        first = self.log._fetch(end_offset, 1)
+        first = self.log._source.fetch(end_offset, 1)
         size = first_segment(self.log).stat().st_size if isinstance(first, bytes) else first.position + 9
         self.lives += 1
         path = shutil.copytree(Path(self.log.path).parent, self.top / str(self.lives))

@@ -141,7 +141,7 @@ def test_failed_write_raises_for_all_pending_records(log: kstore.Log, monkeypatc
     def fail(*_: object) -> None:
         raise kstore.KafkaStorageError("the disk is full")
 
-    monkeypatch.setattr(log._host, "append_unflushed", fail)
+    monkeypatch.setattr(log._source.host, "append_unflushed", fail)
     batch = log.batch(linger_ms=60_000)
     pending = batch.append(b"0")
     with pytest.raises(kstore.KstoreError, match="could not be written: the disk is full"):

@@ -36,7 +36,7 @@ def test_value_leaves_the_disk_at_once_and_its_tombstone_later(new_log):
     assert not has_secret(Path(log.path))
     log.compact()
     assert offsets(log) == [1, 2]
-    log._host.clock.advance(hours=25)
+    log._source.host.clock.advance(hours=25)
     log.compact()
     assert offsets(log) == [2]
 
@@ -46,7 +46,7 @@ def test_minimum_lag_is_obeyed(new_log):
     log.extend([kstore.Message("v", key="a")] * 2)
     log.compact()
     assert offsets(log) == [0, 1]
-    log._host.clock.advance(1001)
+    log._source.host.clock.advance(1001)
     log.compact()
     assert offsets(log) == [1]
 

@@ -28,7 +28,7 @@ def test_readers_are_durable_before_records_are_deleted(tmp_path, monkeypatch, s
         (cursor := log.cursor(path=tmp_path / "elsewhere")).commit(log[2])
         of_other_process = shutil.copy(cursor.path, f"{tmp_path}/log/other.cursor")
         monkeypatch.setattr(DiskDirectory, "sync_file", note)
-        log._clock().advance(hours=by_retention)
+        log._source.clock().advance(hours=by_retention)
         log.tend() if by_retention else log.delete_before(queue.offset)
         assert (log.start_offset, {queue.path, cursor.path, of_other_process} - synced) == (3, set())
 

@@ -143,7 +143,7 @@ def test_member_without_flushes_shows_its_records_at_once(tmp_path):
 
 
 def append_without_flush(log):
-    log._unflushed_writes().append(log._encoder.encode_all(["unconfirmed"], 0).build(), 0, None, None)
+    log._source.unflushed_writes().append(log._source.encoder.encode_all(["unconfirmed"], 0).build(), 0, None, None)
 
 
 def test_member_without_flushes_reads_its_own_record_behind_an_unflushed_one(tmp_path):

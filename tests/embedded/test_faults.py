@@ -107,10 +107,10 @@ def test_an_append_needs_no_thread(
         monkeypatch.setattr(threading.Thread, "start", refuse)
         assert [log.append(b"%d" % i) for i in range(3)] == [0, 1, 2]
         assert caplog.text.count("can't start new thread") == 1
-        assert log._host._maintenance is None  # type: ignore[attr-defined]
+        assert log._source.host._maintenance is None  # type: ignore[attr-defined]
         monkeypatch.undo()
         assert log.append(b"3") == 3
-        assert log._host._maintenance is not None  # type: ignore[attr-defined]
+        assert log._source.host._maintenance is not None  # type: ignore[attr-defined]
 
 
 @pytest.mark.parametrize("use", ["read", "offset_for_timestamp"])

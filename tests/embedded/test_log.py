@@ -547,18 +547,18 @@ def test_follower_wakes_only_after_the_flush(tmp_path: Path, monkeypatch: pytest
 
     with kstore.Log.open(tmp_path, background=False, flush_messages=1) as log:
         told: list[bool] = []
-        log._host.watch(log._partition, log._is_visible(0, None, None), lambda: told.append(True))
+        log._source.host.watch(log._source.partition, log._source.is_visible(0, None, None), lambda: told.append(True))
         monkeypatch.setattr(FlushJob, "run", slow)
         appending = threading.Thread(target=log.append, args=(b"value",))
         appending.start()
         assert entered.wait(30)
         assert log.end_offset == 0
-        assert not log._wait(0, 0.01, None, log._truncation_watch(0))
+        assert not log._source.wait(0, 0.01, None, log._source.truncation_watch(0))
         assert told == []
         release.set()
         appending.join()
         assert told == [True]
-        assert log._wait(0, 0.01, None, log._truncation_watch(0))
+        assert log._source.wait(0, 0.01, None, log._source.truncation_watch(0))
         assert log.end_offset == 1
         monkeypatch.undo()
 
@@ -576,9 +576,9 @@ def test_a_log_that_ends_behind_its_last_record_is_followed_in_peace(tmp_path: P
         delete_retention_ms=0,
     ) as log:
         log.append(b"kept", key=b"a")
-        while len(log._partition.log.segments) < 3:
+        while len(log._source.partition.log.segments) < 3:
             log.append(None, key=b"z")
-        log.truncate_to(log._partition.log.segments.active.base_offset)
+        log.truncate_to(log._source.partition.log.segments.active.base_offset)
         for _ in range(6):
             log.flush()
             clock.advance(hours=1)
@@ -586,8 +586,8 @@ def test_a_log_that_ends_behind_its_last_record_is_followed_in_peace(tmp_path: P
         assert [record.offset for record in log.read()] == [0]
         assert log.end_offset > 1
         looks: list[int] = []
-        fetch = log._fetch
-        log._fetch = lambda *where: looks.append(1) or fetch(*where)  # type: ignore[method-assign, func-returns-value]
+        fetch = log._source.fetch
+        log._source.fetch = lambda *where: looks.append(1) or fetch(*where)  # type: ignore[method-assign, func-returns-value]
         assert [record.value for record in log.follow(0, timeout_s=0.05)] == [b"kept"]
         assert len(looks) < 10
         log.append(b"next", key=b"b")

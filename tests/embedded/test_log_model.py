@@ -91,8 +91,8 @@ class LogBesideList(RuleBasedStateMachine):
     @rule()
     def crash_and_open(self) -> None:
         """The process ends, and the page cache does not; the start that was moved may come back."""
-        self.log._host.close_handles()  # type: ignore[attr-defined]
-        self.log._host.closed()  # type: ignore[attr-defined]
+        self.log._source.host.close_handles()  # type: ignore[attr-defined]
+        self.log._source.host.closed()  # type: ignore[attr-defined]
         self.log = self.reopened()
         assert self.log.start_offset <= self.start
         self.log.delete_before(self.start)

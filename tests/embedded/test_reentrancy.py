@@ -45,7 +45,7 @@ def test_signal_handler_closes_during_tend_while_the_background_thread_has_its_t
     monkeypatch.setattr(tending, "MAINTENANCE_INTERVAL_S", 0.001)
     log = kstore.Log.open(tmp_path)
     log.append(b"kept")
-    owner: Any = log._host
+    owner: Any = log._source.host
     has_turn, check, clean_all = threading.Event(), owner.check, owner._clean_all
 
     def note_turn() -> None:
@@ -107,7 +107,7 @@ def test_flush_in_the_writer_of_a_batch_is_refused(writer: kstore.Log) -> None:
 
 def test_fsync_of_a_shared_log_cannot_wait_for_a_batch(tmp_path: Path) -> None:
     with open_log(tmp_path, shared=True, flush_messages=1) as log, log.batch() as batch:
-        owner: Any = log._host
+        owner: Any = log._source.host
         with pytest.raises(kstore.ReentrantCallError):
             owner._syncing.run_step(lambda: batch.append(b"value").result(5))
     assert stored(tmp_path) == [b"value"]
@@ -118,7 +118,7 @@ def test_append_that_waits_for_an_fsync_returns_although_the_log_is_closed(
 ) -> None:
     log = open_log(tmp_path, flush_messages=1)
     log.append(b"0")
-    owner: Any = log._host
+    owner: Any = log._source.host
     is_syncing, may_end, run = threading.Event(), threading.Event(), FlushJob.run
 
     def run_slowly(job: FlushJob) -> None:
@@ -131,7 +131,7 @@ def test_append_that_waits_for_an_fsync_returns_although_the_log_is_closed(
         first = threads.submit(log.append, b"1")
         assert is_syncing.wait(20)
         second = threads.submit(log.append, b"2")
-        wait_for(lambda: log._partition.log.log_end_offset == 3)
+        wait_for(lambda: log._source.partition.log.log_end_offset == 3)
         closing = threads.submit(log.close)
         wait_for(lambda: owner.refusal is not None)
         may_end.set()
@@ -229,7 +229,7 @@ def test_close_in_a_change_takes_effect_although_a_logging_handler_fails(tmp_pat
 
     log = open_log(tmp_path)
     with logging_to(fail), pytest.raises(ZeroDivisionError):
-        log._host.call_change(change)
+        log._source.host.call_change(change)
     assert log.is_closed
 
 
@@ -241,12 +241,12 @@ def interrupt_a_change(log: kstore.Log) -> None:
         raise MemoryError
 
     with pytest.raises(MemoryError):
-        log._host.call_change(fail)
+        log._source.host.call_change(fail)
 
 
 async def waiting_follower(log: kstore.Log) -> asyncio.Future[None]:
     follower = asyncio.ensure_future(kstore.AsyncLog(log).wait(log.end_offset))
-    while not log._host._watchers:  # type: ignore[attr-defined]
+    while not log._source.host._watchers:  # type: ignore[attr-defined]
         await asyncio.sleep(0)
     return follower
 
@@ -297,7 +297,9 @@ def handling_signal(handler: Callable[[], object]) -> Iterator[None]:
 def interrupt_locked_call(log: kstore.Log, run_other: Callable[..., object], handler: Callable[[], object]) -> None:
     """Calls `handler` with the log's lock, while a thread that has the lock of `run_other` asks for the log's."""
     has_other_lock = threading.Event()
-    other = threading.Thread(target=run_other, args=(lambda: (has_other_lock.set(), log._bounds()),), daemon=True)
+    other = threading.Thread(
+        target=run_other, args=(lambda: (has_other_lock.set(), log._source.bounds()),), daemon=True
+    )
 
     def locked_call() -> None:
         other.start()
@@ -305,7 +307,7 @@ def interrupt_locked_call(log: kstore.Log, run_other: Callable[..., object], han
         signal.raise_signal(signal.SIGUSR1)
 
     with handling_signal(handler):
-        log._host.call_locked(locked_call)
+        log._source.host.call_locked(locked_call)
     other.join()
 
 
@@ -345,7 +347,7 @@ def test_call_within_a_step_does_not_wait_for_a_table_whose_reader_waits_for_tha
                 table.latest(b"key")
             return other
 
-        assert log._host.call_step(step).result().value == b"value"
+        assert log._source.host.call_step(step).result().value == b"value"
 
 
 @pytest.mark.parametrize("is_same_object", [True, False])
@@ -356,7 +358,7 @@ def test_call_within_a_step_does_not_wait_for_a_worker_that_waits_for_that_step(
         other, has_file = queue if is_same_object else second, threading.Event()
 
         def step() -> Any:
-            worker = pool.submit(other._file.run, lambda: (has_file.set(), log._bounds()))
+            worker = pool.submit(other._file.run, lambda: (has_file.set(), log._source.bounds()))
             has_file.wait()
             with pytest.raises(kstore.ReentrantCallError):
                 queue.counts()
@@ -364,7 +366,7 @@ def test_call_within_a_step_does_not_wait_for_a_worker_that_waits_for_that_step(
             return worker
 
         with ThreadPoolExecutor(1) as pool:
-            log._host.call_step(step).result()
+            log._source.host.call_step(step).result()
         with pytest.raises(kstore.ClosedError):
             queue.counts()
 
@@ -394,7 +396,7 @@ def test_signal_handler_does_not_wait_for_another_object_of_the_interrupted_queu
 def test_handler_of_a_pending_signal_runs_before_a_step_takes_the_lock(tmp_path: Path) -> None:
     with open_log(tmp_path) as log, ThreadPoolExecutor(1) as pool:
         # Between these two calls runs no Python code, which would call the handler earlier.
-        calls = [partial(_thread.interrupt_main, signal.SIGUSR1), partial(log._owner.run_step, int)]
+        calls = [partial(_thread.interrupt_main, signal.SIGUSR1), partial(log._source.owner.run_step, int)]
         with handling_signal(lambda: pool.submit(log.append, b"from another thread").result(20)):
             list(map(operator.call, calls))
         assert [record.value for record in log] == [b"from another thread"]

@@ -154,7 +154,7 @@ def test_close_logs_that_it_could_not_remove_late_records(late_table, monkeypatc
         raise OSError("unreadable holds")
 
     log = late_table()
-    monkeypatch.setattr(type(log._owner), "_has_late_records", fail)
+    monkeypatch.setattr(type(log._source.owner), "_has_late_records", fail)
     log.close()
     assert "failed to remove deleted records before closing: unreadable holds" in caplog.text
 
@@ -167,11 +167,11 @@ def test_close_takes_a_compaction_over_from_the_background_thread(tmp_path, late
 
     def wait_for_close():
         has_begun.set()
-        eventually(lambda: logs and logs[0]._owner._is_closing)
+        eventually(lambda: logs and logs[0]._source.owner._is_closing)
 
     before_first_slice(monkeypatch, wait_for_close)
     logs.append(late_table())
-    logs[0]._owner.retain_soon()
+    logs[0]._source.owner.retain_soon()
     assert has_begun.wait(60)
     handler = logging.StreamHandler()
 
@@ -302,6 +302,6 @@ def test_delete_before_survives_a_kill(tmp_path):
     log = kstore.Log.open(tmp_path, background=False)
     log.extend(["a", "b", "c"])
     log.delete_before(2)
-    log._host.abandon()
+    log._source.host.abandon()
     with kstore.Log.open(tmp_path) as log:
         assert [record.value for record in log] == [b"c"]

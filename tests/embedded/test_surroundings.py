@@ -91,7 +91,7 @@ def test_interrupt_of_an_fsync_leaves_the_log_usable(tmp_path: Path, monkeypatch
             patch.setattr(FlushJob, "run", interrupt)
             log.flush()
         assert log.flushed_offset == 0
-        assert log._partition.log.unflushed_segments
+        assert log._source.partition.log.unflushed_segments
         log.flush()
         assert log.flushed_offset == 5
 
@@ -127,14 +127,14 @@ def test_wrong_argument_is_no_half_done_change(tmp_path: Path) -> None:
 def test_tend_raises_in_a_child_whose_parent_was_tending(writer: kstore.Log, monkeypatch: pytest.MonkeyPatch) -> None:
     is_tending, may_end = threading.Event(), threading.Event()
 
-    real_due = writer._host.due
+    real_due = writer._source.host.due
 
     def due() -> list[object]:
         is_tending.set()
         assert may_end.wait(30)
         return real_due()
 
-    monkeypatch.setattr(writer._host, "due", due)
+    monkeypatch.setattr(writer._source.host, "due", due)
     thread = threading.Thread(target=writer.tend)
     thread.start()
     assert is_tending.wait(30)
@@ -177,7 +177,7 @@ def test_open_files_do_not_grow_with_the_segments(request: pytest.FixtureRequest
         assert len(list(Path(log.path).glob("*.log"))) == count
         assert open_files(path) <= most
         if is_killed:
-            log._host.abandon()  # type: ignore[attr-defined]
+            log._source.host.abandon()  # type: ignore[attr-defined]
     with open_log(path) as log:
         for use in (log.flush, lambda: list(log), lambda: [log[each] for each in range(count)], log.tend):
             use()

@@ -29,7 +29,7 @@ def test_records_flushed_by_an_append_are_readable_at_once(tmp_path: Path) -> No
 def test_records_of_a_killed_process_are_flushed_before_they_are_read(tmp_path: Path) -> None:
     log = kstore.Log.open(tmp_path, background=False)
     fill(log, 3)
-    log._host.abandon()  # type: ignore[attr-defined]
+    log._source.host.abandon()  # type: ignore[attr-defined]
     with kstore.Log.open(tmp_path, background=False, flush_messages=1) as log:
         assert (log.flushed_offset, log.end_offset) == (3, 3)
 

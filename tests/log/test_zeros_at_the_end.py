@@ -168,7 +168,7 @@ def test_dump_finds_no_damage_if_the_writer_passes_the_size_that_it_saw(tmp_path
 
 
 def test_table_of_a_reader_sees_records_that_do_not_change_the_size(tmp_path, managers, monkeypatch):
-    monkeypatch.setattr("kstore.embedded.readonly.log.is_settled", lambda _ns: True)
+    monkeypatch.setattr("kstore.embedded.readonly.source.is_settled", lambda _ns: True)
     log = create(managers(tmp_path))
     fill(log, 1, value=b"0")
     add_zeros(tmp_path / FIRST)

@@ -34,8 +34,8 @@ def path(tmp_path):
 
 
 def kill(log):
-    log._host.close_handles()
-    log._host.closed()
+    log._source.host.close_handles()
+    log._source.host.closed()
 
 
 def assert_intact(path):
@@ -141,7 +141,7 @@ def write_emptied(path):
 def test_emptied_log_keeps_its_leader_epoch(path, shared, days):
     write_emptied(path)
     with open_log(path) as log:
-        log._host.clock.advance(days=days)
+        log._source.host.clock.advance(days=days)
         log.tend()
         assert bool(log.size_in_bytes) != bool(days)
     with no_warnings(), open_log(path, shared=shared) as log:
@@ -161,10 +161,10 @@ def test_unflushed_records_may_continue_the_epoch_of_deleted_ones(path):
 def test_emptied_log_remembers_its_producers(path):
     with open_log(path) as log:
         data = batch(b"value", producer_id=7, producer_epoch=0, base_sequence=0)
-        log._append_batch(bytearray(data), NOW, None, None)
+        log._source.append_batch(bytearray(data), NOW, None, None)
         log.delete_before(1)
     with open_log(path) as log:
-        assert log._partition.log.producer_state.is_stored(7, epoch=0, sequence=0)
+        assert log._source.partition.log.producer_state.is_stored(7, epoch=0, sequence=0)
 
 
 def write_reset_epoch(path, monkeypatch):
@@ -186,7 +186,7 @@ def test_epoch_that_an_earlier_release_has_reset_is_no_damage(path, monkeypatch,
     assert_intact(path)
     with open_log(path) as log:
         fill(log, 1)
-        log._host.clock.advance(days=30)
+        log._source.host.clock.advance(days=30)
         log.tend()  # This removes the deleted records from the segment.
     assert_intact(path)
 
@@ -215,7 +215,7 @@ def test_retention_empties_a_shared_log_with_readers_without_a_warning(path):
     with no_warnings(), open_log(path, shared=True, retention_ms=1000, segment_ms=1000) as log:
         log.cursor("audit")
         fill(log, 3)
-        log._host.clock.advance(hours=1)
+        log._source.host.clock.advance(hours=1)
         log.tend()
         assert log.start_offset == 3
 

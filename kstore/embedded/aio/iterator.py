@@ -11,10 +11,10 @@ from contextlib import suppress
 
 from kstore.embedded.aio.threads import readers
 from kstore.embedded.aio.waiting import wait_in_files, wait_in_log
-from kstore.embedded.log import Log
+from kstore.embedded.partition_source import PartitionSource
 from kstore.embedded.reading.piece import Piece
 from kstore.embedded.reading.progress import Progress
-from kstore.embedded.readonly.log import LogInFiles
+from kstore.embedded.readonly.polling import PolledSource
 from kstore.errors import NotCachedError
 
 
@@ -71,7 +71,7 @@ class LogIterator[Item](AsyncIterator[Item]):
         progress, log = self._progress, self._progress.log
         if not self._follows:
             return await self._load()
-        if isinstance(log, LogInFiles):
+        if isinstance(log, PolledSource):
             piece = None
 
             async def has_piece() -> bool:
@@ -81,9 +81,9 @@ class LogIterator[Item](AsyncIterator[Item]):
 
             await wait_in_files(log, has_piece, self._timeout_s)
             return piece
-        assert isinstance(log, Log)
+        assert isinstance(log, PartitionSource)
         while (piece := await self._load()) is None:
-            is_visible = log._is_visible(progress.offset, progress.find_committed, progress.watch)
+            is_visible = log.is_visible(progress.offset, progress.find_committed, progress.watch)
             if not await wait_in_log(log, is_visible, self._timeout_s):
                 break
         return piece
@@ -91,7 +91,7 @@ class LogIterator[Item](AsyncIterator[Item]):
     async def _load(self) -> Piece | None:
         if self._loading is not None and (piece := await self._result()) is not None:
             return piece
-        if isinstance(self._progress.log, Log):
+        if isinstance(self._progress.log, PartitionSource):
             with suppress(NotCachedError):
                 return self._progress.next_piece(wait=False)
         self._loading = readers.start(self._progress.next_piece)

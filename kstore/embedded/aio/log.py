@@ -27,6 +27,7 @@ from kstore.embedded.encoder import delayed_headers
 from kstore.embedded.log import Log
 from kstore.embedded.message import Data, Headers, Message
 from kstore.embedded.options import Reader
+from kstore.embedded.partition_source import PartitionSource
 from kstore.embedded.paths.home import check_path
 from kstore.embedded.process.waiting_line import pauses_in_line
 from kstore.embedded.reading.arguments import limit_of
@@ -34,7 +35,8 @@ from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.piece import Piece
 from kstore.embedded.reading.sending import Sent, Slice, is_plain
 from kstore.embedded.reading.views.scan import Scan
-from kstore.embedded.readonly.log import LogInFiles, ReadonlyLog
+from kstore.embedded.readonly.log import ReadonlyLog
+from kstore.embedded.readonly.polling import PolledSource
 from kstore.embedded.shared.log import SharedLog
 from kstore.errors import DirectoryInUseError, DiskWaitError, NotCachedError
 
@@ -149,11 +151,12 @@ class AsyncReadonlyLog:
 
     async def wait(self, offset: int) -> None:
         """Waits until the log contains a record at `offset`. Raises ClosedError if the log is closed meanwhile."""
-        log = self._readable
-        if isinstance(log, LogInFiles):
-            await wait_in_files(log, lambda: readers.run(log._has_news, offset, None, None), None)
+        source = self._readable._source
+        if isinstance(source, PolledSource):
+            await wait_in_files(source, lambda: readers.run(source.has_news, offset, None, None), None)
         else:
-            await wait_in_log(log, log._is_visible(offset, None, None), None)
+            assert isinstance(source, PartitionSource)
+            await wait_in_log(source, source.is_visible(offset, None, None), None)
 
     async def offset_for_timestamp(self, timestamp_ms: Time) -> int | None:
         """Returns the offset of the first record with this timestamp or a later one, or None if there is none."""
@@ -179,8 +182,8 @@ class AsyncReadonlyLog:
     async def _fetch(self, offset: int, max_bytes: int) -> FileSlice | bytes:
         """Reads from the page cache, or in a thread if the records are not there."""
         with suppress(NotCachedError):
-            return self._readable._fetch_cached(offset, max_bytes)
-        return await readers.run(self._readable._fetch, offset, max_bytes)
+            return self._readable._source.fetch_cached(offset, max_bytes)
+        return await readers.run(self._readable._source.fetch, offset, max_bytes)
 
     async def close(self) -> None:
         """Closes the underlying log, like `Log.close`."""
@@ -273,8 +276,8 @@ class AsyncLog(AsyncReadonlyLog):
     ) -> int:
         """Appends a record and returns its offset, like `Log.append`."""
         if not_before is not None:
-            headers = delayed_headers(headers, not_before, self._log._clock().now_ms())
-        if isinstance(self._log, SharedLog) or self._log._config.flush_messages == 1:
+            headers = delayed_headers(headers, not_before, self._log._source.clock().now_ms())
+        if isinstance(self._log, SharedLog) or self._log._source.config.flush_messages == 1:
             return (await self.extend([Message(value, key, headers, timestamp_ms)], expected_offset=expected_offset))[0]
 
         def append() -> int:
@@ -291,12 +294,12 @@ class AsyncLog(AsyncReadonlyLog):
     async def extend(self, messages: Iterable[Data | Message | Record], *, expected_offset: int | None = None) -> range:
         """Appends several records as one batch, like `Log.extend`."""
         log = self._log
-        if isinstance(log, SharedLog) and not log._may_wait:
-            writes = log._unflushed_writes()
-            extend, append = log._encode_all(messages, expected_offset), log._host.append
+        if isinstance(log, SharedLog) and not log._source.may_wait:
+            writes = log._source.unflushed_writes()
+            extend, append = log._encode_all(messages, expected_offset), log._source.host.append
             at_once = partial(append, wait=False, flush=False)
             offsets = await self._write(partial(extend, append), partial(extend, at_once))
-        elif (writes := log._unflushed_writes()) is not None:
+        elif (writes := log._source.unflushed_writes()) is not None:
             offsets = await self._write(partial(log._encode_all(messages, expected_offset), writes.append))
         else:
             return await self._write(partial(log.extend, messages, expected_offset=expected_offset))
@@ -308,7 +311,7 @@ class AsyncLog(AsyncReadonlyLog):
         self, write: Callable[[], Result], try_write: Callable[[], Result] | None = None
     ) -> Result:
         """`try_write` raises DiskWaitError where `write` would wait for another process."""
-        if self._log._may_wait:
+        if self._log._source.may_wait:
             return await self._writers.run(write)
         if self._held_up or self._needs_flush():
             return await self._write_in_order(write, try_write)
@@ -316,14 +319,14 @@ class AsyncLog(AsyncReadonlyLog):
             result = (try_write or write)()
         except DiskWaitError:
             return await self._write_in_order(write, try_write)
-        if self._log._config.flush_messages != 1 and perf_counter() - self._turn_began >= LONGEST_TURN_S:
+        if self._log._source.config.flush_messages != 1 and perf_counter() - self._turn_began >= LONGEST_TURN_S:
             # The pause comes after the write, so that the records of several tasks keep the order of their calls.
             await sleep(0)
             self._turn_began = perf_counter()
         return result
 
     def _needs_flush(self) -> bool:
-        return isinstance(self._log, Log) and self._log._has_too_many_rolled
+        return isinstance(self._log, Log) and self._log._source.has_too_many_rolled
 
     async def _write_in_order[Result](
         self, write: Callable[[], Result], try_write: Callable[[], Result] | None
@@ -335,7 +338,7 @@ class AsyncLog(AsyncReadonlyLog):
         try:
             async with self._in_order:
                 if isinstance(self._log, Log) and self._needs_flush():
-                    await self._writers.run(self._log._flush_rolled)
+                    await self._writers.run(self._log._source.flush_rolled)
                 with suppress(DiskWaitError):
                     return (try_write or write)()
                 return await self._writers.run(write)

@@ -5,9 +5,9 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from time import monotonic
 
-from kstore.embedded.log import Log
+from kstore.embedded.partition_source import PartitionSource
 from kstore.embedded.readonly.changes import changes, pauses_s
-from kstore.embedded.readonly.log import LogInFiles
+from kstore.embedded.readonly.polling import PolledSource
 
 
 class Signal:
@@ -35,32 +35,32 @@ def deadline_after(timeout_s: float | None) -> float:
     return float("inf") if timeout_s is None else monotonic() + timeout_s
 
 
-async def wait_in_log(log: Log, is_visible: Callable[[], bool], timeout_s: float | None) -> bool:
+async def wait_in_log(log: PartitionSource, is_visible: Callable[[], bool], timeout_s: float | None) -> bool:
     """False after `timeout_s`. Raises ClosedError, UnknownTopicOrPartitionError."""
     deadline = deadline_after(timeout_s)
-    while not log._host.call_locked(is_visible):
+    while not log.host.call_locked(is_visible):
         if (left_s := deadline - monotonic()) <= 0:
             return False
         signal = Signal()
-        forget = log._host.watch(log._partition, is_visible, signal.wake)
+        forget = log.host.watch(log.partition, is_visible, signal.wake)
         try:
-            log._host.check()  # from now on, closing it wakes the task
+            log.host.check()  # from now on, closing it wakes the task
             await signal.wait(left_s)
         finally:
             forget()
-        log._host.read(log._partition, log.end_offset, 0, wait=True)  # raises if the topic was deleted
+        log.host.read(log.partition, log.bounds()[1], 0, wait=True)  # raises if the topic was deleted
     return True
 
 
-async def wait_in_files(log: LogInFiles, has_news: Callable[[], Awaitable[bool]], timeout_s: float | None) -> bool:
+async def wait_in_files(log: PolledSource, has_news: Callable[[], Awaitable[bool]], timeout_s: float | None) -> bool:
     """False after `timeout_s`."""
     deadline, pauses = deadline_after(timeout_s), pauses_s()
     while True:
         signal = Signal()
         with changes.waking(log.path, signal.wake) as is_watched:
             if await has_news():
-                log._news_s = monotonic()
+                log.note_news()
                 return True
             if (left_s := deadline - monotonic()) <= 0:
                 return False
-            await signal.wait(min(left_s, log._pause_s(pauses, is_watched)))
+            await signal.wait(min(left_s, log.pause_s(pauses, is_watched)))

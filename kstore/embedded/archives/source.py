@@ -1,9 +1,8 @@
-"""The archive of one partition as a read-only log. It contains no open transactions, and nothing compacts it."""
+"""The archive of one partition as the source of a log. It contains no open transactions, and nothing compacts it."""
 
-import os
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import NoReturn, cast
+from typing import cast
 
 from kstore.client.stores.catalog import ArchivedTopic
 from kstore.embedded.archives.current_manifest import CurrentManifest
@@ -14,7 +13,7 @@ from kstore.embedded.reading.lookup import Place
 from kstore.embedded.reading.reader import check_range
 from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
 from kstore.embedded.reading.views.parts import OwnScanner, Parts, Range, Times
-from kstore.embedded.readonly.log import ReadonlyLog
+from kstore.embedded.readonly.polling import PolledSource
 from kstore.log.segment.transaction_index import AbortedTxn
 from kstore.model import LONG_MAX, TopicPartition
 from kstore.remote.envelope import DamagedArchiveError
@@ -42,26 +41,23 @@ class Caches:
             each.close()
 
 
-class ArchivedLog(ReadonlyLog, OwnScanner):
-    """It closes and waits like the log of another process, but reads objects instead of segments."""
-
-    _may_be_kafkas = False
+class ArchiveSource(PolledSource, OwnScanner):
+    """Reads the objects that the manifest of the partition lists."""
 
     def __init__(self, topic: ArchivedTopic, partition: int, caches: Caches) -> None:
-        super().__init__(topic.store.address, TopicPartition(topic.name, partition))
         self._files = topic.files(partition)
-        self._path = f"{topic.store.address}/{self._files.folder}"
+        super().__init__(f"{topic.store.address}/{self._files.folder}", TopicPartition(topic.name, partition))
         self._caches = caches
         self._manifest = CurrentManifest(topic, partition, caches.reloads)
         self._last_block_end = -1
 
     def _current(self) -> Manifest:
-        self._check()
+        self.check_open()
         return self._manifest.get()
 
     def _with_manifest[Result](self, read: Callable[[Manifest], Result]) -> Result:
         """An object may be missing only because the manifest is outdated."""
-        self._check()
+        self.check_open()
         try:
             return read(self._manifest.last)
         except DamagedArchiveError:
@@ -72,48 +68,42 @@ class ArchivedLog(ReadonlyLog, OwnScanner):
     def size_in_bytes(self) -> int:
         return self._current().rows.size_in_bytes
 
-    def _bounds(self) -> tuple[int, int]:
+    def bounds(self) -> tuple[int, int]:
         manifest = self._current()
         return manifest.start_offset, manifest.end_offset
 
-    def _version(self) -> object:
+    def version(self) -> object:
         return self._current().write_id
 
-    def _truncation_count(self) -> int:
+    def truncation_count(self) -> int:
         return len(self._manifest.cuts)
 
-    def _truncation_watch(self, offset: int) -> TruncationWatch:
-        return OwnTruncations(self._topic_partition, self._manifest.cuts, lambda look: look())
+    def truncation_watch(self, offset: int) -> TruncationWatch:
+        return OwnTruncations(self.topic_partition, self._manifest.cuts, lambda look: look())
 
-    def _rewrite_watch(self) -> Callable[[int], bool]:
-        return lambda offset: False
-
-    def _clean_offset(self) -> int:
+    def clean_offset(self) -> int:
         """Only a compaction before the upload leaves a gap within an object."""
         return self._manifest.last.end_offset
 
     def _limit_compaction(self, is_stable: bool, until: int) -> tuple[int, object]:
         return LONG_MAX, None
 
-    def _new_queue(self, name: str | None, path: str | os.PathLike[str] | None, options: object) -> NoReturn:
-        raise ValueError(f"{self.path} is an archive, which has no queues; use log.cursor(path=...)")
-
     # --- content ---
 
     @staticmethod
-    def _scan(ranges: Sequence[Range], times: Times, isolation: Isolation) -> Parts:
-        logs = ((each, cast(ArchivedLog, each.log)) for each in ranges)
+    def scan(ranges: Sequence[Range], times: Times, isolation: Isolation) -> Parts:
+        logs = ((each, cast(ArchiveSource, each.log)) for each in ranges)
         scans = [PartitionScan(each, log._files, log._manifest) for each, log in logs]
         return ArchiveParts(scans, times, isolation)
 
-    def _find_record(self, offset: int, place: Place | None = None) -> None:
+    def find_record(self, offset: int, place: Place | None = None) -> None:
         return None
 
-    def _fetch(self, offset: int, max_bytes: int) -> bytes:
+    def fetch(self, offset: int, max_bytes: int) -> bytes:
         def fetch(manifest: Manifest) -> bytes:
             if offset >= manifest.end_offset:
                 return b""
-            check_range(self._topic_partition, offset, manifest.start_offset, manifest.end_offset)
+            check_range(self.topic_partition, offset, manifest.start_offset, manifest.end_offset)
             return self._block_at(manifest.rows, offset).read(offset, LONG_MAX, max_bytes).batches
 
         return self._with_manifest(fetch)
@@ -147,7 +137,7 @@ class ArchivedLog(ReadonlyLog, OwnScanner):
             self._caches.blocks.start((self.path, row, location.block), partial(self._files.read_block, location))
             offset = location.offsets.stop
 
-    def _find(self, timestamp_ms: int) -> int | None:
+    def offset_for_timestamp(self, timestamp_ms: int) -> int | None:
         def find(manifest: Manifest) -> int | None:
             found, end_offset = self._files.find_timestamp(manifest.rows, timestamp_ms), manifest.end_offset
             offset = Outline.of(manifest, end_offset).before_holes(end_offset if found is None else found.offset)
@@ -156,13 +146,13 @@ class ArchivedLog(ReadonlyLog, OwnScanner):
         self._current()
         return self._with_manifest(find)
 
-    def _committed_finder(self, end_offset: int = LONG_MAX) -> FindCommitted:
+    def committed_finder(self, end_offset: int = LONG_MAX) -> FindCommitted:
         """A range ends with its object. After a restore, later objects may reuse the ids of aborted producers."""
 
         def find(offset: int, until: int, manifest: Manifest) -> VisibleRange:
             if offset >= min(until, manifest.end_offset):
                 return VisibleRange(offset)
-            check_range(self._topic_partition, offset, manifest.start_offset, manifest.end_offset)
+            check_range(self.topic_partition, offset, manifest.start_offset, manifest.end_offset)
             row = manifest.rows.find(offset)
             assert row is not None
             aborted = () if row.claim == GIVEN_UP else self._footer_of(row).aborted

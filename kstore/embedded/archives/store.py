@@ -8,7 +8,8 @@ from weakref import WeakSet
 from kstore.client.stores.background import map_ahead
 from kstore.client.stores.catalog import ArchivedTopic, list_topic_folders, only_one, topics_named, with_files
 from kstore.client.stores.opening import open_store
-from kstore.embedded.archives.log import ArchivedLog, Caches
+from kstore.embedded.archives.log import ArchivedLog
+from kstore.embedded.archives.source import ArchiveSource, Caches
 from kstore.embedded.reading.source import Source
 from kstore.embedded.readonly.store import ReadonlyStore
 from kstore.errors import UnknownTopicOrPartitionError
@@ -21,7 +22,7 @@ class ArchiveStore(ReadonlyStore):
         self._store = open_store(address, endpoint=endpoint, region=region, is_patient=True)
         self._topics = list_topic_folders(self._store)
         self._caches = Caches()
-        self.path, self._logs, self._is_closed = self._store.address, WeakSet(), False
+        self.path, self._sources, self._is_closed = self._store.address, WeakSet(), False
 
     def _by_name(self) -> dict[str, ArchivedTopic]:
         """Topics that share a name have their ids in it."""
@@ -56,11 +57,11 @@ class ArchiveStore(ReadonlyStore):
     def log(self, topic: str, partition: int = 0) -> ArchivedLog:
         found = self._find(topic)
         found.check_partition(partition)
-        self._logs.add(log := ArchivedLog(found, partition, self._caches))
-        return log
+        self._sources.add(source := ArchiveSource(found, partition, self._caches))
+        return ArchivedLog(source)
 
-    def _open_all(self, log_of: Callable[[int], Source], numbers: list[int]) -> Iterable[Source]:
-        return map_ahead(log_of, numbers)
+    def _open_all(self, source_of: Callable[[int], Source], numbers: list[int]) -> Iterable[Source]:
+        return map_ahead(source_of, numbers)
 
     def close(self) -> None:
         super().close()

@@ -93,7 +93,7 @@ def undelivered(record: Record) -> Change:
 def find_transaction(log: Source, offset: int, last_offset: int) -> int | None:
     """Only workers may list the records of a transaction as jobs, because their isolation is not stored."""
     with suppress(CorruptRecordError, OffsetOutOfRangeError):  # The read of the records reports these.
-        while offset <= last_offset and (batch := batch_from(log._fetch, offset)) is not None:
+        while offset <= last_offset and (batch := batch_from(log.fetch, offset)) is not None:
             if not batch.is_crc_valid():
                 offset += 1
             elif batch.is_transactional:
@@ -151,11 +151,11 @@ class Counter:
         return None
 
     def _read(self, offset: int, until: int) -> Progress:
-        return Progress(self._log, offset, until, self._log._isolate(self._isolation), expects_no_transaction=True)
+        return Progress(self._log, offset, until, self._log.isolate(self._isolation), expects_no_transaction=True)
 
     def _unread(self, offset: int, now_ms: int) -> tuple[range, dict[int, int]]:
         """The offsets of the log from `offset` on, and the times of the delayed ones."""
-        start_offset, end_offset = self._log._bounds()
+        start_offset, end_offset = self._log.bounds()
         offset = max(offset, start_offset)
         first_offset, place, times = self._known
         if not first_offset <= offset <= place.offset or not self._goes_on_at(place):
@@ -197,10 +197,10 @@ def awaits_retry(queue: StoredQueue, offset: int) -> bool:
 
 def missing_ranges(queue: StoredQueue, log: Source, running: Collection[int]) -> list[range]:
     """The waiting and failed jobs without a record, and the offsets between the last job and the next record."""
-    (start_offset, end_offset), read_offset = log._bounds(), queue.deliveries.end_offset
+    (start_offset, end_offset), read_offset = log.bounds(), queue.deliveries.end_offset
     jobs = (offset for change in queue.changes_below(end_offset) for offset in offsets_of(change))
     missing = [range(offset, offset + 1) for offset in jobs if offset not in running and stored_at(log, offset) is None]
     if read_offset < end_offset:
-        batch = batch_from(log._fetch, max(start_offset, read_offset))
+        batch = batch_from(log.fetch, max(start_offset, read_offset))
         missing.append(range(read_offset, end_offset if batch is None else max(start_offset, batch.base_offset)))
     return [each for each in missing if each]

@@ -17,10 +17,10 @@ from kstore.log.storage.directory import LOG_SUFFIX, offset_of
 
 
 def is_damaged(log: Source, offset: int) -> bool:
-    start_offset, end_offset = log._bounds()
+    start_offset, end_offset = log.bounds()
     try:
         if start_offset <= offset < end_offset and stored_at(log, offset) is None:
-            check_seam(log._fetch, offset)
+            check_seam(log.fetch, offset)
     except CorruptRecordError:
         return True
     return False
@@ -35,14 +35,14 @@ def damaged_range(log: Source, offset: int) -> range:
     """
     end_offset = offset + 1
     with suppress(CorruptRecordError):
-        batch = batch_from(log._fetch, offset)
+        batch = batch_from(log.fetch, offset)
         # The header may be damaged too, so two of its fields have to agree.
         if batch is not None and batch.base_offset <= offset and batch.base_offset + batch.count == batch.next_offset:
             end_offset = max(end_offset, batch.next_offset)
     is_alone = is_damaged(log, offset) and is_damaged(log, end_offset - 1) and not is_damaged(log, end_offset)
     if is_alone and not _is_past_recovery(log, offset):
         with suppress(KafkaStorageError, OSError):
-            log._seal()
+            log.seal()
     return range(offset, end_offset if is_alone and _is_past_recovery(log, offset) else offset)
 
 

@@ -110,7 +110,7 @@ class Dispenser:
                 if runs_alone:
                     poison_jobs.on_delivery(change)
                 return record, change.count, lease
-        if offset < 0 and not deliveries.owners() and deliveries.end_offset < self._log._bounds()[1]:
+        if offset < 0 and not deliveries.owners() and deliveries.end_offset < self._log.bounds()[1]:
             line = "%s: new jobs are held back, because max_unfinished jobs wait for a retry"
             _rarely.log((self._file.path, "full"), logging.WARNING, line, self._file.path)
         return None
@@ -136,7 +136,7 @@ class Dispenser:
         file, change = self._file, undelivered(record)
         file.deliveries.apply(change)
         file.store([last_record(record.offset, self._reader.checksum, file.known_recovery_id), change])
-        if 0 <= (retention_ms := self._log._retention_ms()) < change.until_ms - record.timestamp:
+        if 0 <= (retention_ms := self._log.retention_ms()) < change.until_ms - record.timestamp:
             line = "%s: retention may delete a delayed job before it is due, offset=%d retention_ms=%d"
             _rarely.log(self._file.path, logging.WARNING, line, self._file.path, record.offset, retention_ms)
 
@@ -148,13 +148,13 @@ class Dispenser:
 
     def _read_again(self, offset: int) -> Record | None:
         try:
-            if (record := self._log._record_at(offset)) is None:
-                check_seam(self._log._fetch, offset)  # A damaged offset looks like compaction.
+            if (record := self._log.record_at(offset)) is None:
+                check_seam(self._log.fetch, offset)  # A damaged offset looks like compaction.
         except CorruptRecordError as error:
             name_remedies(error, self._file, self._log, offset)
             raise
         self._file.check_log()
-        if self._log._may_be_kafkas:
+        if self._log.may_be_kafkas:
             self._file.check_recovery()
         return record
 
@@ -306,17 +306,17 @@ class Dispenser:
         end_offset = self._file.deliveries.end_offset
         try:
             self._reader.check_truncation(end_offset)
-            if end_offset >= self._log._bounds()[0]:
+            if end_offset >= self._log.bounds()[0]:
                 self._file.check_log()
         except OffsetOutOfRangeError as error:
             raise self._lost_place(error) from None
 
     def _lost_place(self, error: OffsetOutOfRangeError) -> QueueError:
-        file, start_offset = self._file, self._log._bounds()[0]
+        file, start_offset = self._file, self._log.bounds()[0]
         # In this order, because the recovery may come in between.
         if file.awaits_recovery or file.lost_offset() is not None:
             return RecoveryPendingError(
-                f"{file.name} is ahead of {self._log._topic_partition}, as after a power cut. It continues when a"
+                f"{file.name} is ahead of {self._log.topic_partition}, as after a power cut. It continues when a"
                 " writer has opened the log. If the records were lost in another way, run"
                 f" {file.command('reset', f'--to {file.last_known_offset()}')}"
             )
@@ -328,7 +328,7 @@ class Dispenser:
             )
         offset = self._known_offset(error)
         return QueueError(
-            f"{file.name} has lost its place in {self._log._topic_partition}: {error}. Call"
+            f"{file.name} has lost its place in {self._log.topic_partition}: {error}. Call"
             f" queue.reset({offset}) to continue without skipping a job, or run"
             f" {file.command('reset', f'--to {offset}')}"
         )
@@ -337,12 +337,12 @@ class Dispenser:
         """The offset up to which the log is as the queue has read it."""
         offset = self._file.last_known_offset()
         if isinstance(error, LogTruncatedError):
-            return max(self._log._bounds()[0], min(offset, error.offset))
+            return max(self._log.bounds()[0], min(offset, error.offset))
         return offset
 
     def skip_deleted(self) -> None:
         """A running job has its record in memory, so its worker may finish it."""
-        offset, start_offset = 0, self._log._bounds()[0]
+        offset, start_offset = 0, self._log.bounds()[0]
         for end_offset in [*sorted(each for each in self._running() if each < start_offset), start_offset]:
             if offset < end_offset:
                 self._file.skip(offset, end_offset)
@@ -353,7 +353,7 @@ class Dispenser:
             self._file.skip(offsets.start, offsets.stop)
 
     def reset(self, offset: int | None) -> None:
-        offset, _ = self._log._range(offset, None)
+        offset, _ = self._log.checked_range(offset, None)
         lost_offset = None
         try:
             self._reader.check_truncation(self._file.deliveries.end_offset)

@@ -12,10 +12,10 @@ from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.embedded.options import Reader
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.queues.stored_queue import read_queue
+from kstore.embedded.reading.arguments import READER_NAME
 from kstore.embedded.reading.cursor import check_commit
 from kstore.embedded.reading.cursor_file import MAX_BYTES, CursorFile
 from kstore.embedded.reading.places import command_for
-from kstore.embedded.reading.readable import READER_NAME
 from kstore.embedded.reading.source import Source
 from kstore.errors import CursorError, KafkaError, OffsetOutOfRangeError, QueueError
 from kstore.log.file_table import LEADER_EPOCH_CHECKPOINT, LOCK_FILE, PARTITION_METADATA, RECOVERIES_FILE
@@ -80,7 +80,7 @@ class NamedReaders:
             # A reader may have been created or reset during the fsyncs.
             offset = min(offset, *(_need_of(log, path).offset for path in self._files(log)))
         except (OSError, KafkaError, QueueError, CursorError) as error:
-            _rarely.log(log.path, logging.WARNING, "%s: finished records are kept: %s", log._topic_partition, error)
+            _rarely.log(log.path, logging.WARNING, "%s: finished records are kept: %s", log.topic_partition, error)
             return None
         return offset if offset >= least else None
 
@@ -95,7 +95,7 @@ class NamedReaders:
 def reader_files(log: Source) -> list[str]:
     """The queues and cursors in the directory of the partition, and the ones of this log in the directory above."""
     own, above = map(readers_in, _directories(log))
-    others = set(os.listdir(_directories(log)[1])) - {str(log._topic_partition)} if above else ()
+    others = set(os.listdir(_directories(log)[1])) - {str(log.topic_partition)} if above else ()
     return sorted(own + [path for path in above if os.fsdecode(first_words(path)[-1]) not in others])
 
 
@@ -146,14 +146,14 @@ def _need_of(log: Source, path: str) -> Need:
         queue = read_queue(path, log).without_lost_records()
         queue.check_log()
         return Need(path, queue.deliveries.start_offset, sorted(queue.failed))
-    if (commit := CursorFile(path, log._topic_partition).read()) is None:
+    if (commit := CursorFile(path, log.topic_partition).read()) is None:
         return Need(path, 0, has_committed=False)
     return Need(path, check_commit(log, commit).offset)
 
 
 def first_unfinished_offset(log: Source) -> int:
     """The lowest one among the queues and cursors in the directory that can be read."""
-    offsets = [log._bounds()[1]]
+    offsets = [log.bounds()[1]]
     for path in reader_files(log):
         with suppress(OSError, KafkaError, QueueError, CursorError):
             offsets.append(_need_of(log, path).unfinished_offset)
@@ -162,10 +162,10 @@ def first_unfinished_offset(log: Source) -> int:
 
 def kept_bytes(log: Source, failed_offset: int, unfinished_offset: int) -> int:
     """The size of the finished records that a failed job keeps."""
-    first_offset = max(failed_offset, log._bounds()[0])
+    first_offset = max(failed_offset, log.bounds()[0])
     with suppress(OffsetOutOfRangeError, FileNotFoundError):  # Segments may be deleted meanwhile.
         if first_offset < unfinished_offset:
-            return max(0, log._bytes_from(first_offset) - log._bytes_from(unfinished_offset))
+            return max(0, log.bytes_from(first_offset) - log.bytes_from(unfinished_offset))
     return 0
 
 
@@ -187,7 +187,7 @@ def _warn_of_failed_jobs(log: Source, needs: list[Need], least_bytes: int) -> No
 
 def _warn_of_unused_cursors(log: Source, needs: list[Need], least_bytes: int) -> None:
     unused = [each.path for each in needs if not each.has_committed]
-    offset = min((each.offset for each in needs if each.has_committed), default=log._bounds()[1])
+    offset = min((each.offset for each in needs if each.has_committed), default=log.bounds()[1])
     if unused and (size := kept_bytes(log, 0, offset)) >= least_bytes:
         for path in unused:
             line = (

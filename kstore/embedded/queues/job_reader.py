@@ -108,14 +108,14 @@ class JobReader:
     def _read(self) -> Record | None:
         while (record := next(self._piece, None)) is None and (piece := self._progress.next_piece()) is not None:
             self._piece = piece
-            if self._log._may_be_kafkas:  # Its writer may have been killed and started again.
+            if self._log.may_be_kafkas:  # Its writer may have been killed and started again.
                 self._file.check_recovery()
         return record
 
     def _check_batches(self, offset: int, until: int) -> None:
         """These offsets have no jobs. That is no loss if markers and aborted records have them."""
         while offset < until and not self._settings.skip_gaps:
-            batch = batch_from(self._log._fetch, offset)
+            batch = batch_from(self._log.fetch, offset)
             gap = range(offset, until if batch is None else min(until, batch.base_offset))
             if gap and not self.may_skip(gap):
                 raise self.gap_error(offset)
@@ -129,8 +129,8 @@ class JobReader:
         if gap.stop > self._file.protected_offset:
             return False
         return (
-            gap.stop <= log._clean_offset()
-            or not judge_stored_gap(log.path, gap[-1], is_compacted=log._is_compacted() or None).is_damage
+            gap.stop <= log.clean_offset()
+            or not judge_stored_gap(log.path, gap[-1], is_compacted=log.is_compacted() or None).is_damage
         )
 
     def gap_error(self, offset: int) -> QueueError:

@@ -57,7 +57,7 @@ class QueueFile(Guard, StoredQueue):
         self.errors = ErrorFile(path)
         StoredQueue.__init__(self, path, log, new_deliveries)
         Guard.__init__(self, f"the queue {path}")
-        self.inner = log._read_lock
+        self.inner = log.read_lock
         self._syncing = threading.RLock()
         self._synced_writes = self._synced_loads = self._loads = 0
         self._long_wait = LongWait(self.name)
@@ -85,7 +85,7 @@ class QueueFile(Guard, StoredQueue):
     def hold_compaction(self) -> None:
         """Moves the hold to the oldest unfinished job. An outdated hold only keeps more records."""
         if not self._is_known_to_cleaner and (offset := self.needed_offset) != self._hold[0]:
-            self._hold = offset, self._log._lock_jobs_from(offset)
+            self._hold = offset, self._log.lock_jobs_from(offset)
 
     def apply(self, changes: list[Change]) -> None:
         for change in changes:
@@ -104,16 +104,16 @@ class QueueFile(Guard, StoredQueue):
         if not stat.S_ISREG(status.st_mode):
             raise QueueError(f"{self.path} is not a regular file: see `ls -l {quote(self.path)}`")
         with suppress(ClosedError):  # A job may end after its log is closed.
-            self._log._check_in_place()
+            self._log.check_in_place()
         self.errors.close()
         self.worker.appear()
         self._loads += 1
         self.known_recovery_id = last_recovery_id(self._log, may_begin=True)
         # A full disk or a kill in `_overwrite` may leave a new file with a few zeros.
         if status.st_size < MAX_HEADER_BYTES and not any(self.read(status.st_size)):
-            self._log._check_intact()
+            self._log.check_intact()
             self._warn_of_similar_name()
-            self.rewrite([], Place(self._log._bounds()[0]), is_reset=True)
+            self.rewrite([], Place(self._log.bounds()[0]), is_reset=True)
             return
         try:
             is_whole = self.parse(self.read(MAX_HEADER_BYTES), lambda: self.read(status.st_size))

@@ -57,9 +57,9 @@ class RecurringJobs:
 
     def add(self, name: str, period_ms: int, value: bytes, runs: Runs) -> None:
         """Raises ValueError, and the errors of `Table.put`."""
-        if self._log._leader_epoch() is None:
+        if self._log.leader_epoch() is None:
             raise ValueError(f"every() needs a log that is open for writing, but {self._log.path} is read-only")
-        if 0 <= (retention_ms := self._log._retention_ms()) < period_ms:
+        if 0 <= (retention_ms := self._log.retention_ms()) < period_ms:
             raise ValueError(f"retention_ms={retention_ms} would delete the next run within a period of {period_ms} ms")
         job = RecurringJob(KEY_PREFIX + name, period_ms, value)
         try:

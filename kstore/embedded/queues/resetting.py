@@ -39,7 +39,7 @@ def plan_reset(
     lost_offset: int | None,
 ) -> Reset:
     """From `lost_offset` on, the log may have other records than the queue has read. Raises ValueError."""
-    start_offset, read_offset = log._bounds()[0], queue.deliveries.end_offset
+    start_offset, read_offset = log.bounds()[0], queue.deliveries.end_offset
     changes, skipped, kept = [], max(0, offset - max(start_offset, read_offset)), 0
     for change in queue.changes_below(offset):
         if change.state == ARCHIVED:

@@ -47,7 +47,7 @@ class StoredQueue(ChangeFile):
     def __init__(self, path: str, log: Source, new_deliveries: Callable[[int], Deliveries]) -> None:
         ChangeFile.__init__(self, path)
         self._log = log
-        self._log_name = str(log._topic_partition).encode()
+        self._log_name = str(log.topic_partition).encode()
         self._new_deliveries = new_deliveries
         self._header_size = 0
         self._needed_offset = -1
@@ -94,7 +94,7 @@ class StoredQueue(ChangeFile):
 
     def check_log(self) -> None:
         """Raises OffsetOutOfRangeError if the log does not continue at `place`."""
-        place, start_offset = self.place, self._log._bounds()[0]
+        place, start_offset = self.place, self._log.bounds()[0]
         # If compaction has removed the last record, an earlier one may still show a truncation.
         if place.record_offset >= start_offset and readable_at(self._log, place.record_offset) is None:
             known = (each for each in reversed(self.earlier_places()) if readable_at(self._log, each.record_offset))
@@ -107,12 +107,12 @@ class StoredQueue(ChangeFile):
             record = readable_at(self._log, place.record_offset)
             if record is not None and checksum_of(record) == place.record_checksum:
                 return min(place.offset, self.deliveries.end_offset)
-        return self._log._bounds()[0]
+        return self._log.bounds()[0]
 
     def is_unfinished(self, offset: int) -> bool:
         """True also for an offset that no worker has read yet."""
         if offset >= self.deliveries.end_offset:
-            return offset in range(*self._log._bounds())
+            return offset in range(*self._log.bounds())
         return self.deliveries.status_of(offset) is not None
 
     def lost_offset(self) -> int | None:

@@ -2,6 +2,9 @@
 
 from operator import index
 
+# The name of a cursor or a queue.
+READER_NAME = r"[A-Za-z0-9._-]{1,200}"
+
 
 def offset_of(name: str, offset: int) -> int:
     try:

@@ -23,7 +23,6 @@ from kstore.embedded.reading.places import (
     marker_at,
     place_at,
     progress_from,
-    recoveries_of,
     stored_at,
     warn_of_power_cut,
 )
@@ -63,7 +62,7 @@ class Cursor:
         self._log = log
         self.path = path
         """The file in which the cursor stores its commits."""
-        self._file = CursorFile(path, log._topic_partition, log._check_in_place)
+        self._file = CursorFile(path, log.topic_partition, log.check_in_place)
         self._missed = MissedTombstones(log, path)
         # The last record that was delivered or passed, and the offset to commit.
         self._record: Record | None = None
@@ -77,18 +76,18 @@ class Cursor:
         self._read_recovery_id = NO_RECOVERY
         # True if the log may have been truncated since `_recovery_id`, or recovered by the writer of a read-only log.
         self._may_be_recovered = False
-        self._truncations = log._truncation_count()
+        self._truncations = log.truncation_count()
         # True while a read-only log is as a power cut has left it, and ends before the committed place.
         self._is_ahead = False
 
     def _open(self) -> Cursor:
         with suppress(KstoreError):  # A read reports the error.
-            self._log._check_intact()
+            self._log.check_intact()
             self._file.reserve()
         return self
 
     def __repr__(self) -> str:
-        return f"<Cursor of {self._log._topic_partition} in {self.path!r}>"
+        return f"<Cursor of {self._log.topic_partition} in {self.path!r}>"
 
     @property
     def offset(self) -> int:
@@ -132,7 +131,7 @@ class Cursor:
 
         The change is durable. Raises OffsetOutOfRangeError if `offset` is outside the log.
         """
-        offset, _ = self._log._range(offset, None)
+        offset, _ = self._log.checked_range(offset, None)
         self._missed.on_start(is_new=True)
         self._recovery_id = None
         self._store(place_at(self._log, offset), flush=True)
@@ -141,13 +140,13 @@ class Cursor:
     # --- the file ---
 
     def _committed(self) -> Commit:
-        self._log._check()
-        return self._file.read() or Commit(Place(self._log._bounds()[0]))
+        self._log.check_open()
+        return self._file.read() or Commit(Place(self._log.bounds()[0]))
 
     def _store(self, place: Place, *, flush: bool, wait: bool = True) -> None:
         """Without `wait` it raises NotCachedError and stores nothing if it would wait for the disk."""
         progress = self._progress()
-        if progress is None or not progress.has_record_at(place.offset) or not self._log._is_intact():
+        if progress is None or not progress.has_record_at(place.offset) or not self._log.is_intact():
             place = self._pass_markers(place, wait)
             self._note_possible_recovery()
         if (recovery_id := self._recovery_id) is None or self._may_be_recovered:
@@ -156,8 +155,8 @@ class Cursor:
         self._missed.on_commit(place.offset, wait)
 
     def _note_possible_recovery(self) -> None:
-        truncations = self._log._truncation_count()
-        if self._log._may_be_kafkas or truncations != self._truncations:
+        truncations = self._log.truncation_count()
+        if self._log.may_be_kafkas or truncations != self._truncations:
             self._may_be_recovered, self._truncations = True, truncations
 
     def _recovery_id_for(self, place: Place, wait: bool) -> int:
@@ -194,28 +193,28 @@ class Cursor:
             progress = progress_from(self._log, place, isolation, follows=follows)
         except OffsetOutOfRangeError as error:
             raise self._lost_place(error) from None
-        self._missed.on_start(is_new=place.record_offset < 0 and place.offset == self._log._bounds()[0])
+        self._missed.on_start(is_new=place.record_offset < 0 and place.offset == self._log.bounds()[0])
         progress.on_read, progress.on_gap = self._on_read, self._on_gap
         return place, progress
 
     def _resume(self) -> Place:
         """The committed place, or the end of the log that a power cut has left."""
         log, commit = self._log, self._committed()
-        if log._survives_forks:
-            log._bounds()  # The first use of a shared log in a forked child may recover it.
+        if log.survives_forks:
+            log.bounds()  # The first use of a shared log in a forked child may recover it.
         last_id = last_recovery_id(log, may_begin=True)
         place = commit.place if commit.recovery_id == last_id else current_place(log, commit)
-        if commit.recovery_id != last_id and place is commit.place and place.offset <= log._bounds()[1]:
+        if commit.recovery_id != last_id and place is commit.place and place.offset <= log.bounds()[1]:
             check_commit(log, commit)
         self._recovery_id, self._read_recovery_id, self._is_ahead = last_id, last_id, False
         if place is not commit.place:
             warn_of_power_cut(logger, "cursor", self.path, place.offset, commit.place.offset)
             with suppress(OSError):  # Without this write the next read finds the same place again.
                 self._file.write(place, last_id, False, True)
-        elif log._may_be_kafkas and place.offset > (end_offset := log._bounds()[1]):
+        elif log.may_be_kafkas and place.offset > (end_offset := log.bounds()[1]):
             if awaits_recovery(log, commit.recovery_id, place.offset):
                 line = "%s is ahead of %s, as after a power cut. It continues when a writer has opened the log"
-                _rarely.log(self.path, logging.WARNING, line, self.path, log._topic_partition)
+                _rarely.log(self.path, logging.WARNING, line, self.path, log.topic_partition)
                 self._is_ahead = True
                 return Place(end_offset)
             if last_recovery_id(log) != last_id:
@@ -226,7 +225,7 @@ class Cursor:
         if self._is_ahead and (self._resume().offset != offset or self._is_ahead):
             raise OffsetOutOfRangeError(f"the log was recovered, but not at offset {offset}, where this read had begun")
         self._note_possible_recovery()
-        if self._log._may_be_kafkas and (last_id := last_recovery_id(self._log)) != self._read_recovery_id:
+        if self._log.may_be_kafkas and (last_id := last_recovery_id(self._log)) != self._read_recovery_id:
             place = self._started_at if self._record is None else place_after(self._record, offset)
             check_losses(self._log, self._read_recovery_id, place)
             self._read_recovery_id = last_id
@@ -235,11 +234,11 @@ class Cursor:
     def _on_gap(self, missing: range, wait: bool) -> None:
         """Raises CursorError unless something points to compaction. The log itself warns of such a gap."""
         log = self._log
-        if missing.stop <= log._clean_offset():
+        if missing.stop <= log.clean_offset():
             return
         if not wait:
             raise NotCachedError("the notes of the cleaner may have to be read from the disk")
-        gap = judge_stored_gap(log.path, missing[-1], is_compacted=log._is_compacted() or None)
+        gap = judge_stored_gap(log.path, missing[-1], is_compacted=log.is_compacted() or None)
         if gap in (Gap.LOST, Gap.UNEXPLAINED):
             seek = command_for(log, self.path, "seek", f"--to {missing.stop}")
             raise blocked(
@@ -259,19 +258,19 @@ class Cursor:
 
     def _is_cached_marker(self, offset: int) -> bool:
         try:
-            return self._log._is_marker(offset, wait=False)
+            return self._log.is_marker(offset, wait=False)
         except OffsetOutOfRangeError:
             return False
 
     def _lost_place(self, error: OffsetOutOfRangeError) -> CursorError:
-        log, offset = self._log, self._log._bounds()[0]
+        log, offset = self._log, self._log.bounds()[0]
         if isinstance(error, LogTruncatedError):
             offset = error.offset
         elif (commit := self._file.read()) is not None:
-            losses = losses_since(recoveries_of(log), commit.recovery_id, commit.place.offset)
+            losses = losses_since(log.recoveries(), commit.recovery_id, commit.place.offset)
             offset = max(offset, min((each.end_offset for each in losses), default=0))
         return blocked(
-            f"the cursor {self.path} has lost its place in {log._topic_partition}: {error}",
+            f"the cursor {self.path} has lost its place in {log.topic_partition}: {error}",
             offset,
             f"Call cursor.reset() to continue at the start of the log. cursor.reset({offset}) skips no record that"
             f" still exists, and neither does {command_for(log, self.path, 'seek', f'--to {offset}')}",

@@ -30,10 +30,10 @@ class MissedTombstones:
         """`is_new` says that the cursor has read nothing, or that the program has chosen its place."""
         self._stored_offset = _offset_in(self._path)
         if is_new:
-            self._known_offset = max(self._log._clean_offset(), removed_offset(self._log) + 1)
+            self._known_offset = max(self._log.clean_offset(), removed_offset(self._log) + 1)
         else:
             # A truncation may have lowered the end.
-            self._known_offset = min(max(self._known_offset, self._stored_offset), self._log._bounds()[1])
+            self._known_offset = min(max(self._known_offset, self._stored_offset), self._log.bounds()[1])
 
     def check(self, offset: int, wait: bool) -> None:
         """To be called after the log was read from `offset` on. Raises CursorError."""
@@ -43,7 +43,7 @@ class MissedTombstones:
         if not wait:
             raise NotCachedError("the offset of a tombstone may have to be read from the disk")
         record = stored_at(self._log, removed)
-        if removed >= self._log._bounds()[1] or (record is not None and record.value is not None):
+        if removed >= self._log.bounds()[1] or (record is not None and record.value is not None):
             return  # The offset is from before a truncation.
         seek = command_for(self._log, self._cursor_path, "seek", f"--to {offset}")
         raise blocked(

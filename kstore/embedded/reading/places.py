@@ -7,7 +7,6 @@ recoveries have removed only unflushed records that it had read, it continues wh
 
 import logging
 import os
-from collections.abc import Sequence
 from contextlib import suppress
 
 from kstore._native.batches.record import Record
@@ -19,17 +18,17 @@ from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.reading.source import Source
 from kstore.embedded.reading.truncation_watch import truncated
 from kstore.errors import CorruptRecordError, KstoreError, OffsetOutOfRangeError
-from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, RECOVERIES_FILE
-from kstore.log.recoveries import NO_RECOVERY, Recovery, begin_recoveries, losses_since, lost_offset, read_recoveries
+from kstore.log.file_table import CLEAN_SHUTDOWN_FILE
+from kstore.log.recoveries import NO_RECOVERY, begin_recoveries, losses_since, lost_offset
 from kstore.log.storage.directory import shell_word
 
 
 def progress_from(log: Source, place: Place, isolation: Isolation, *, follows: bool) -> Progress:
     """A reader that begins at the place. Raises as `check_place`."""
-    find_committed = log._isolate(isolation)
+    find_committed = log.isolate(isolation)
     # The watch comes first, so that it notices a truncation right after the check.
-    watch = log._truncation_watch(min(place.offset, log._bounds()[1]))
-    hold = None if follows else log._hold()
+    watch = log.truncation_watch(min(place.offset, log.bounds()[1]))
+    hold = None if follows else log.hold()
     try:
         end_offset = check_place(log, place)
         until = None if follows else end_offset
@@ -40,7 +39,7 @@ def progress_from(log: Source, place: Place, isolation: Isolation, *, follows: b
 
 def check_place(log: Source, place: Place) -> int:
     """Returns the end offset of the log. Raises OffsetOutOfRangeError if the log does not continue at `place`."""
-    start_offset, end_offset = log._bounds()
+    start_offset, end_offset = log.bounds()
     if place.offset < start_offset:
         raise OffsetOutOfRangeError(f"the records from offset {place.offset} to {start_offset - 1} were deleted")
     if place.offset > end_offset:
@@ -64,7 +63,7 @@ def is_replaced(log: Source, place: Place) -> bool:
 def stored_at(log: Source, offset: int) -> Record | None:
     """The record or the transaction marker with this offset."""
     try:
-        return log._record_at(offset) or marker_at(log, offset)
+        return log.record_at(offset) or marker_at(log, offset)
     except OffsetOutOfRangeError:
         return None
 
@@ -83,7 +82,7 @@ def place_at(log: Source, offset: int) -> Place:
 
 def marker_at(log: Source, offset: int) -> Record | None:
     try:
-        batch = batch_from(log._fetch, offset) if log._is_marker(offset) else None
+        batch = batch_from(log.fetch, offset) if log.is_marker(offset) else None
     except OffsetOutOfRangeError:
         return None
     return next(batch.records(), None) if batch is not None and batch.is_crc_valid() else None
@@ -92,49 +91,37 @@ def marker_at(log: Source, offset: int) -> Record | None:
 # --- power cuts ---
 
 
-def recoveries_of(log: Source) -> Sequence[Recovery]:
-    """Raises OSError. The file of a replaced log may have the same inode and size."""
-    try:
-        status = os.stat(f"{log.path}/{RECOVERIES_FILE}")
-    except FileNotFoundError:
-        return ()
-    version, known = (status.st_ino, status.st_size, status.st_ctime_ns), log._recoveries
-    if known[0] != version:
-        known = log._recoveries = version, read_recoveries(log.path)
-    return known[1]
-
-
 def last_recovery_id(log: Source, *, may_begin: bool = False) -> int:
     """With `may_begin`, a writable log that has no list of recoveries gets one."""
-    if not (recoveries := recoveries_of(log)) and may_begin:
+    if not (recoveries := log.recoveries()) and may_begin:
         with suppress(KstoreError, OSError):
-            if (epoch := log._leader_epoch()) is not None:
+            if (epoch := log.leader_epoch()) is not None:
                 begin_recoveries(log.path, epoch)
-                recoveries = recoveries_of(log)
+                recoveries = log.recoveries()
     return recoveries[-1].id if recoveries else NO_RECOVERY
 
 
 def lost_offset_of(log: Source, recovery_id: int, end_offset: int) -> int | None:
     """The offset from which power cuts have removed records that a reader has read. Raises as a read does."""
-    log._bounds()  # first, because the first use of a shared log in a forked child may recover it
-    return lost_offset(recoveries_of(log), recovery_id, end_offset)
+    log.bounds()  # first, because the first use of a shared log in a forked child may recover it
+    return lost_offset(log.recoveries(), recovery_id, end_offset)
 
 
 def check_losses(log: Source, recovery_id: int, place: Place) -> None:
     """Raises LogTruncatedError if the log has been cut below `place` since that recovery, and compaction has removed
     the record that would show it."""
-    losses = losses_since(recoveries_of(log), recovery_id, place.offset)
-    if losses and place.record_offset >= log._bounds()[0] and readable_at(log, place.record_offset) is None:
-        offset = max(log._bounds()[0], min(each.end_offset for each in losses))
-        raise truncated(log._topic_partition, place.offset, offset)
+    losses = losses_since(log.recoveries(), recovery_id, place.offset)
+    if losses and place.record_offset >= log.bounds()[0] and readable_at(log, place.record_offset) is None:
+        offset = max(log.bounds()[0], min(each.end_offset for each in losses))
+        raise truncated(log.topic_partition, place.offset, offset)
 
 
 def awaits_recovery(log: Source, recovery_id: int, end_offset: int) -> bool:
     """True if the log may still be as a power cut has left it. Only a read-only reader can see it in that state."""
-    if not log._may_be_kafkas or recovery_id == NO_RECOVERY or recovery_id != last_recovery_id(log):
+    if not log.may_be_kafkas or recovery_id == NO_RECOVERY or recovery_id != last_recovery_id(log):
         return False
     is_closed = os.path.exists(os.path.join(os.path.dirname(log.path), CLEAN_SHUTDOWN_FILE))
-    return not is_closed and log._bounds()[1] < end_offset
+    return not is_closed and log.bounds()[1] < end_offset
 
 
 def warn_of_power_cut(logger: logging.Logger, kind: str, path: str, offset: int, old_offset: int) -> None:

@@ -1,5 +1,5 @@
 """Reads a log directory that another process, Kafka or kstore, may be writing.
 
 In dependency order: changes, flushed_end, file_lookup, positions, segment, transaction_scan, tail_warnings,
-absent_partitions, log, store.
+absent_partitions, polling, source, log, store.
 """

@@ -1,4 +1,4 @@
-"""A log that another process may be writing.
+"""The source of a log whose files another process may be writing.
 
 It writes nothing. Each operation lists the files first, and is repeated if their names have changed at its
 end. So segments may be created, deleted and compacted during a read. A compacted segment whose old files are already
@@ -17,32 +17,25 @@ from typing import NamedTuple
 
 from kstore._native.batches.record import Record
 from kstore._native.storage.file_records import FileSlice
-from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.paths.directory_locks import ByteLocks
-from kstore.embedded.process.closing import Closable
-from kstore.embedded.process.wakeup import Wakeup
-from kstore.embedded.queues.queue_source import QueueSource
-from kstore.embedded.reading.isolation import FindCommitted, find_visible
+from kstore.embedded.reading.isolation import FindCommitted
 from kstore.embedded.reading.lookup import Place
-from kstore.embedded.reading.places import last_recovery_id, recoveries_of
+from kstore.embedded.reading.places import last_recovery_id
 from kstore.embedded.reading.truncation_watch import ChangedBatches, TruncationWatch
-from kstore.embedded.readonly.changes import LONGEST_PAUSE_S, changes, pauses_s
 from kstore.embedded.readonly.file_lookup import FileLookup, FileTimes
 from kstore.embedded.readonly.flushed_end import LAZY_WRITER_S, FlushedEnd, first_unflushed_offset
+from kstore.embedded.readonly.polling import PolledSource
 from kstore.embedded.readonly.segment import OpenSegment, SegmentPaths
 from kstore.embedded.readonly.tail_warnings import TailWarnings, describe_tail, tail_start
 from kstore.embedded.readonly.transaction_scan import TransactionScan
 from kstore.embedded.shared_page import awaits_flush
 from kstore.errors import (
-    ClosedError,
-    ConfigError,
     KafkaStorageError,
     KstoreError,
     OffsetOutOfRangeError,
     UnknownTopicOrPartitionError,
 )
 from kstore.log.cleaner.holds import CLEAN, END, byte_of
-from kstore.log.dirs.contents import partitions_in
 from kstore.log.dirs.dir_lock import is_locked
 from kstore.log.file_table import (
     CLEANER_OFFSET_CHECKPOINT,
@@ -63,7 +56,6 @@ from kstore.log.storage.directory import (
     SWAP_SUFFIX,
     DiskDirectory,
     offset_of,
-    parse_partition_dir_name,
     partition_dir_name,
 )
 from kstore.log.stored_end import loss_of_all_segments
@@ -95,42 +87,27 @@ class Names(NamedTuple):
         return self.bases[:1], [(base, self.files[base]) for base in bases]
 
 
-class LogInFiles(QueueSource, Closable):
+class FileSource(PolledSource):
     """Reads a log without an owner's knowledge of its files."""
 
-    _reads_to_find_committed = True
-
     def __init__(self, root: str, topic_partition: TopicPartition) -> None:
-        super().__init__(topic_partition)
+        super().__init__(os.path.join(root, partition_dir_name(topic_partition)), topic_partition)
         self._root = root
-        self._path = os.path.join(root, partition_dir_name(topic_partition))
-        self._is_closed = False
         self._is_loss_reported = False
-        # The gaps that reads have skipped, and that no compaction explains.
-        self._lost_offsets: list[range] = []
+        self.lost_offsets: list[range] = []
         self._lookup: FileLookup | None = None
         # The result of `_read_version`, which holds while these files are unchanged.
         self._known_version: tuple[FileTimes, object] = (FileTimes(is_settled), None)
         # The `timestamp_bound` of sealed segments by base offset. They hold while the directory is unchanged.
         self._timestamp_bounds: tuple[Names | None, dict[int, int]] = (None, {})
         self._flushed_end = FlushedEnd()
-        self._waiting: set[Wakeup] = set()
-        # The time at which a wait has last found new records.
-        self._news_s = time.monotonic()
         self._listing = CachedFile(self._path, partial(_list_segments, self._path))
         self._start_offsets = cached_offsets(os.path.join(root, LOG_START_OFFSET_CHECKPOINT))
         self._clean_offsets = cached_offsets(os.path.join(root, CLEANER_OFFSET_CHECKPOINT))
         self._paths = lru_cache(KNOWN_SEGMENTS)(partial(SegmentPaths, self._path))
 
     @property
-    def path(self) -> str:
-        """The directory that contains the log's segment files."""
-        return self._path
-
-    @property
     def size_in_bytes(self) -> int:
-        """The total size of the log's segments, without their indexes."""
-
         def look(names: Names) -> int:
             sealed = sum(os.stat(self._paths_of(names, base).log).st_size for base in names.bases[:-1])
             return sealed + sum(active.size for active in self._segments_from(names, LONG_MAX))
@@ -138,17 +115,9 @@ class LogInFiles(QueueSource, Closable):
         return self._look(look)
 
     def close(self) -> None:
-        """Closes the log. This stops the iterators of `follow`, and unfinished reads no longer hold back compaction."""
-        self._is_closed = True
-        self._holds.clear()
+        super().close()
         self._replace_lookup(None)
         self._known_version[0].release()
-        for woken in list(self._waiting):
-            woken.set()
-
-    def _check(self) -> None:
-        if self._is_closed:
-            raise ClosedError(f"the log {self._topic_partition} is closed")
 
     # --- names ---
 
@@ -193,14 +162,14 @@ class LogInFiles(QueueSource, Closable):
         )
 
     def _names(self) -> Names:
-        self._check()
+        self.check_open()
         return self._listing.get()
 
     def _start(self, names: Names) -> int:
-        return max(self._start_offsets.get().get(self._topic_partition, 0), names.bases[0] if names.bases else 0)
+        return max(self._start_offsets.get().get(self.topic_partition, 0), names.bases[0] if names.bases else 0)
 
-    def _bounds(self) -> tuple[int, int]:
-        return self._visible_part(*self._bounds_of_files())
+    def bounds(self) -> tuple[int, int]:
+        return self._visible_part(*self.bounds_of_files())
 
     def _visible_part(self, start_offset: int, end_offset: int) -> tuple[int, int]:
         known = self._flushed_end
@@ -213,7 +182,7 @@ class LogInFiles(QueueSource, Closable):
         if (first_offset := first_unflushed_offset(self._path)) < end_offset:
             return max(first_offset, self._noted_flush())
         is_due = first_offset == LONG_MAX and time.monotonic() >= self._flushed_end.trusted_until
-        if is_due and self._noted_flush() < end_offset and recoveries_of(self):
+        if is_due and self._noted_flush() < end_offset and self.recoveries():
             self._flush_if_abandoned()
         return end_offset
 
@@ -240,7 +209,7 @@ class LogInFiles(QueueSource, Closable):
             return awaits_flush(f"{self._root}/{SHARED_FILE}")
         return False
 
-    def _bounds_of_files(self) -> tuple[int, int]:
+    def bounds_of_files(self) -> tuple[int, int]:
         return self._look(self._bounds_of, lambda names: names.between(LONG_MAX, LONG_MAX))
 
     def _bounds_of(self, names: Names) -> tuple[int, int]:
@@ -252,13 +221,13 @@ class LogInFiles(QueueSource, Closable):
             return start, start
         return start, max(start, OpenSegment(self._paths_of(names, names.bases[-1]), is_last=True).end_offset())
 
-    def _version(self) -> object:
+    def version(self) -> object:
         known = self._flushed_end
         return object() if known.is_held else (self._version_of_files(), known.holds)
 
     def _version_of_files(self) -> object:
         times, version = self._known_version
-        if version is None or self._is_closed or not times.are_unchanged():
+        if version is None or self.is_closed or not times.are_unchanged():
             times = FileTimes(is_settled)
             times.add(self._root)  # It has the checkpoint with the start.
             times.add(self._path)
@@ -280,15 +249,15 @@ class LogInFiles(QueueSource, Closable):
 
     # --- compaction ---
 
-    def _clean_offset(self) -> int:
+    def clean_offset(self) -> int:
         try:
-            return self._clean_offsets.get().get(self._topic_partition, 0)
+            return self._clean_offsets.get().get(self.topic_partition, 0)
         except OSError:
             return 0
 
     def _limit_compaction(self, is_stable: bool, until: int) -> tuple[int, object]:
         """The start of the last segment serves as the end, because compaction takes whole segments."""
-        name, clean_offset, bases = self._topic_partition, self._clean_offset(), self._names().bases
+        name, clean_offset, bases = self.topic_partition, self.clean_offset(), self._names().bases
         end_offset = bases[-1] if bases else 0
         try:
             if is_stable and len(bases) > 1:  # No transaction has records before the only segment.
@@ -300,8 +269,8 @@ class LogInFiles(QueueSource, Closable):
             locks = None  # The read continues as beside Kafka, and warns if compaction passes it.
         return max(end_offset, clean_offset), locks
 
-    def _lock_jobs_from(self, offset: int) -> object:
-        name = self._topic_partition
+    def lock_jobs_from(self, offset: int) -> object:
+        name = self.topic_partition
         try:
             return ByteLocks(self._root, (byte_of(name, END, offset), byte_of(name, CLEAN, offset)))
         except OSError:
@@ -309,7 +278,7 @@ class LogInFiles(QueueSource, Closable):
 
     # --- content ---
 
-    def _fetch(self, offset: int, max_bytes: int) -> FileSlice | bytes:
+    def fetch(self, offset: int, max_bytes: int) -> FileSlice | bytes:
         last_base = LONG_MAX
         # The segment with `offset`, and the offsets from there on that the read has skipped.
         gap: tuple[OpenSegment, range] | None = None
@@ -318,7 +287,7 @@ class LogInFiles(QueueSource, Closable):
             nonlocal last_base, gap
             start, last_base, gap = self._start(names), LONG_MAX, None
             if offset < start:
-                raise OffsetOutOfRangeError(f"{self._topic_partition} begins at offset {start} now, not at {offset}")
+                raise OffsetOutOfRangeError(f"{self.topic_partition} begins at offset {start} now, not at {offset}")
             first = None
             for segment in self._segments_from(names, offset):
                 if first is None:
@@ -333,14 +302,14 @@ class LogInFiles(QueueSource, Closable):
 
         found = self._look(look, lambda names: names.between(offset, last_base))
         if gap is not None and gap[0].warn_of_gap(gap[1]):
-            self._lost_offsets.append(gap[1])
+            self.lost_offsets.append(gap[1])
         return found
 
-    def _find_record(self, offset: int, place: Place | None = None) -> Record | None:
-        if offset >= self._flushed_end.offset and offset >= self._bounds()[1]:
+    def find_record(self, offset: int, place: Place | None = None) -> Record | None:
+        if offset >= self._flushed_end.offset and offset >= self.bounds()[1]:
             return None
         lookup = self._lookup
-        found = None if lookup is None or self._is_closed else lookup.find(offset, place)
+        found = None if lookup is None or self.is_closed else lookup.find(offset, place)
         return found or self._search_record(offset)
 
     def _replace_lookup(self, lookup: FileLookup | None) -> None:
@@ -365,7 +334,7 @@ class LogInFiles(QueueSource, Closable):
 
         return self._look(look)
 
-    def _find(self, timestamp_ms: int) -> int | None:
+    def offset_for_timestamp(self, timestamp_ms: int) -> int | None:
         def look(names: Names) -> int | None:
             start = self._start(names)
             for segment in self._segments_not_before(names, start, timestamp_ms):
@@ -375,7 +344,7 @@ class LogInFiles(QueueSource, Closable):
             return None
 
         found = self._look(look)
-        return found if found is not None and found < self._bounds()[1] else None
+        return found if found is not None and found < self.bounds()[1] else None
 
     def _segments_not_before(self, names: Names, offset: int, timestamp_ms: int) -> Iterator[OpenSegment]:
         """As `_segments_from`, but without the sealed segments whose records are all older than `timestamp_ms`."""
@@ -390,48 +359,20 @@ class LogInFiles(QueueSource, Closable):
                     yield segment
         yield from self._segments_from(names, LONG_MAX)
 
-    def _committed_finder(self, end_offset: int = LONG_MAX) -> FindCommitted:
+    def committed_finder(self, end_offset: int = LONG_MAX) -> FindCommitted:
         return self._transaction_scan(end_offset).find_committed
 
     def _transaction_scan(self, end_offset: int) -> TransactionScan:
         return TransactionScan(self, self._path, end_offset, lambda: self._names().snapshots)
 
-    def _truncation_watch(self, offset: int) -> TruncationWatch:
-        return ChangedBatches(self._topic_partition, self._fetch, self._bounds, offset)
-
-    def _has_news(self, offset: int, find_committed: FindCommitted | None, watch: TruncationWatch | None) -> bool:
-        end_offset = self.end_offset
-        is_due = watch is not None and watch.is_due(offset, end_offset)
-        return is_due or find_visible(find_committed, offset, end_offset).end_offset > offset
-
-    def _wait(
-        self, offset: int, timeout_s: float | None, find_committed: FindCommitted | None, watch: TruncationWatch | None
-    ) -> bool:
-        deadline = float("inf") if timeout_s is None else time.monotonic() + timeout_s
-        woken, pauses = Wakeup(), pauses_s()
-        self._waiting.add(woken)
-        try:
-            while True:
-                woken.is_set = False
-                with changes.waking(self._path, woken.set) as is_watched:
-                    if self._has_news(offset, find_committed, watch):
-                        self._news_s = time.monotonic()
-                        return True
-                    if (left_s := deadline - time.monotonic()) <= 0:
-                        return False
-                    woken.wait(min(left_s, self._pause_s(pauses, is_watched)))
-        finally:
-            self._waiting.discard(woken)
-
-    def _pause_s(self, pauses: Iterator[float], is_watched: bool) -> float:
-        """An idle worker begins a new wait ten times a second. With inotify, it need not repeat the short pauses."""
-        return max(next(pauses), min(time.monotonic() - self._news_s, LONGEST_PAUSE_S) if is_watched else 0)
+    def truncation_watch(self, offset: int) -> TruncationWatch:
+        return ChangedBatches(self.topic_partition, self.fetch, self.bounds, offset)
 
 
-class ReadonlyLog(LogInFiles):
-    """A log that another process may be writing. Created by `ReadonlyStore.log` and `Log.open(..., readonly=True)`."""
+class ReadonlySource(FileSource):
+    """The files of a writer that knows nothing of this reader. It may be Kafka, and may replace or repair the log."""
 
-    _may_be_kafkas = True
+    may_be_kafkas = True
 
     def __init__(self, root: str, topic_partition: TopicPartition, tails: TailWarnings | None = None) -> None:
         """Raises KafkaStorageError if a power cut has left records of the log only in a journal. Raises OSError."""
@@ -440,33 +381,33 @@ class ReadonlyLog(LogInFiles):
         super().__init__(root, topic_partition)
         self._tails = tails or TailWarnings()
 
-    def _warn_if_tail(self) -> None:
-        self._tails.check(self._path, self.topic, lambda: self._start(self._names()))
+    def warn_if_tail(self) -> None:
+        self._tails.check(self._path, self.topic_partition.topic, lambda: self._start(self._names()))
 
-    def _require_head(self, since_ms: int = 0) -> None:
+    def require_head(self, since_ms: int = 0) -> None:
         if not (start := tail_start(self._path, lambda: self._start(self._names()))):
             return
         # A local record that is too old shows that the wanted time begins within the tail.
-        if since_ms <= 0 or self._find(0) == self._find(since_ms):
+        if since_ms <= 0 or self.offset_for_timestamp(0) == self.offset_for_timestamp(since_ms):
             raise OffsetOutOfRangeError(
                 f"{describe_tail(self._path, start)}. To read only the tail, pass offset={start} (in a command:"
                 f" --from {start})"
             )
 
-    def _rewrite_watch(self) -> Callable[[int], bool]:
+    def rewrite_watch(self) -> Callable[[int], bool]:
         """A rebuilt, restored or repaired log may end with the same batch, so `ChangedBatches` does not notice it."""
         read_topic_id = partial(DiskDirectory(self._path).read_file, PARTITION_METADATA)
         try:
             names, topic_id, recovery_id = self._names(), read_topic_id(), last_recovery_id(self)
         except PermissionError:
-            return super()._rewrite_watch()
+            return super().rewrite_watch()
 
         def was_rewritten(offset: int) -> bool:
             nonlocal names, recovery_id
             old, old_id, names, recovery_id = names, recovery_id, self._names(), last_recovery_id(self)
             found = names is not old and (read_topic_id() != topic_id or self._was_repaired(old, names))
             if recovery_id != old_id:
-                lines = recoveries_of(self)
+                lines = self.recoveries()
                 found |= all(line.id != old_id for line in lines) or bool(losses_since(lines, old_id, offset))
             if found:
                 self._replace_lookup(None)
@@ -479,14 +420,8 @@ class ReadonlyLog(LogInFiles):
         """True if segments were replaced or removed, and neither retention nor compaction explains that."""
         if old.files == new.files or not (changed := old.files.items() - new.files.items()):
             return False
-        clean_offset = max(self._clean_offset(), read_notes(DiskDirectory(self._path)).clean_offset)
+        clean_offset = max(self.clean_offset(), read_notes(DiskDirectory(self._path)).clean_offset)
         return bool(new.damaged - old.damaged) or max(changed)[0] >= max([clean_offset, *new.bases[:1]])
-
-    def _reader_directory(self, kind: str) -> str:
-        raise ValueError(
-            f"a read-only log cannot write into {self._path}: name the {kind}'s file, as in"
-            f' log.{kind}(path="mailer.{kind}")'
-        )
 
 
 def _list_segments(directory: str) -> Names:
@@ -509,21 +444,3 @@ def _list_segments(directory: str) -> Names:
             snapshots.add(offset_of(entry.name))
     files.pop(-1, None)
     return Names(sorted(files), files, len(listed) < ENTRIES_AT_ONCE, damaged, sorted(snapshots - {-1}))
-
-
-def open_readonly(path: str) -> ReadonlyLog:
-    """The log in `path`, which is the directory of a partition, or a log directory with a single partition.
-
-    Raises ConfigError if there is not exactly one.
-    """
-    path = os.path.abspath(path)
-    root, name = os.path.split(path)
-    topic_partition = parse_partition_dir_name(name)
-    if topic_partition is not None and has_segments(path):
-        log = ReadonlyLog(os.path.realpath(root), topic_partition)
-    elif len(partitions := partitions_in(path)) == 1:
-        log = ReadonlyLog(os.path.realpath(path), partitions[0])
-    else:
-        raise ConfigError(f"{path} holds {len(partitions)} logs: LogStore.open({path!r}, readonly=True) opens it")
-    log._warn_if_tail()
-    return log

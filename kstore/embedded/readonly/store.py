@@ -13,6 +13,7 @@ from kstore.embedded.reading.source import Source
 from kstore.embedded.reading.views.scan import Offsets, Scan, topic_ranges
 from kstore.embedded.readonly.absent_partitions import AbsentPartitions
 from kstore.embedded.readonly.log import ReadonlyLog
+from kstore.embedded.readonly.source import ReadonlySource
 from kstore.embedded.readonly.tail_warnings import TailWarnings
 from kstore.errors import ClosedError, UnknownTopicOrPartitionError
 from kstore.log.dirs.contents import has_partition, partitions_in
@@ -27,7 +28,7 @@ class ReadonlyStore(Closable):
         self.path = path
         """The directory of the store."""
         self._root = os.path.realpath(path)  # The program may change its working directory, or a link in the path.
-        self._logs: WeakSet[ReadonlyLog] = WeakSet()
+        self._sources: WeakSet[Source] = WeakSet()
         self._is_closed = False
         self._tails = TailWarnings()
         self._absent = AbsentPartitions(self._root)
@@ -71,10 +72,10 @@ class ReadonlyStore(Closable):
         if topic_partition != METADATA_PARTITION and not has_partition(self._root, topic_partition):
             hint = self._absent.hint(topic, partition)
             raise UnknownTopicOrPartitionError(f"{self.path} holds no partition {topic_partition}{hint}")
-        log = ReadonlyLog(self._root, topic_partition, self._tails)
-        log._warn_if_tail()
-        self._logs.add(log)
-        return log
+        source = ReadonlySource(self._root, topic_partition, self._tails)
+        source.warn_if_tail()
+        self._sources.add(source)
+        return ReadonlyLog(source)
 
     def scan(
         self,
@@ -96,18 +97,18 @@ class ReadonlyStore(Closable):
         known = self._partitions_of(topic)
         if partitions is None:
             self._require_all_partitions(topic)
-        ranges = topic_ranges(lambda n: self.log(topic, n), known, partitions, offset, until, self._open_all)
+        ranges = topic_ranges(lambda n: self.log(topic, n)._source, known, partitions, offset, until, self._open_all)
         return Scan(ranges, since, before, isolation)
 
-    def _open_all(self, log_of: Callable[[int], Source], numbers: list[int]) -> Iterable[Source]:
-        return map(log_of, numbers)
+    def _open_all(self, source_of: Callable[[int], Source], numbers: list[int]) -> Iterable[Source]:
+        return map(source_of, numbers)
 
     def close(self) -> None:
         """Closes the store's logs. It is safe to call `close` twice."""
         self._is_closed = True
-        for log in list(self._logs):
-            log.close()
-        self._logs.clear()
+        for source in list(self._sources):
+            source.close()
+        self._sources.clear()
 
     def _check(self) -> None:
         if self._is_closed:

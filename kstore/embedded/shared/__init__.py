@@ -7,5 +7,5 @@ again.
 
 Locks are taken in the order turn, maintainer, appender.
 
-In dependency order: member_options, membership, appender_core, maintainer, appender, host, log.
+In dependency order: member_options, membership, appender_core, maintainer, appender, host, source, log.
 """

@@ -6,6 +6,7 @@ from itertools import pairwise
 
 from kstore.embedded.reading.places import stored_at
 from kstore.embedded.readonly.log import ReadonlyLog
+from kstore.embedded.readonly.source import ReadonlySource
 from kstore.errors import BackupError
 from kstore.log.dirs.contents import partitions_in
 from kstore.log.file_table import PARTITION_METADATA
@@ -19,11 +20,11 @@ from kstore.operations.backups.source import Content, SourceLog
 def check_continued(root: str, target: str) -> None:
     """A log that has lost its end, or a new one without a topic id, must not replace the only copy of records."""
     for name in sorted({*partitions_in(target)} & {*partitions_in(root)}):
-        with ReadonlyLog(target, name) as old, ReadonlyLog(root, name) as new:
+        with ReadonlyLog(ReadonlySource(target, name)) as old, ReadonlyLog(ReadonlySource(root, name)) as new:
             if read_file(f"{old.path}/{PARTITION_METADATA}") != read_file(f"{new.path}/{PARTITION_METADATA}"):
                 continue
-            landmarks = filter(None, [*old.read(limit=1), stored_at(old, old.end_offset - 1)])
-            differs = any(stored_at(new, each.offset) not in (None, each) for each in landmarks)
+            landmarks = filter(None, [*old.read(limit=1), stored_at(old._source, old.end_offset - 1)])
+            differs = any(stored_at(new._source, each.offset) not in (None, each) for each in landmarks)
             if differs or new.end_offset < old.end_offset:
                 raise BackupError(
                     f"{new.path} does not continue the records in {target}. It was truncated, is damaged, or is"

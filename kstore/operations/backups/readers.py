@@ -6,6 +6,7 @@ list of recoveries from which the reader could learn that, so its copy gets the 
 
 import os
 from collections.abc import Sequence
+from contextlib import closing
 from pathlib import Path
 
 from kstore.embedded.queues.finished import reader_files
@@ -13,7 +14,7 @@ from kstore.embedded.queues.stored_queue import read_queue
 from kstore.embedded.reading.cursor_commit import cursor_lines
 from kstore.embedded.reading.cursor_file import parse_commit
 from kstore.embedded.reading.places import place_at
-from kstore.embedded.readonly.log import ReadonlyLog
+from kstore.embedded.readonly.source import ReadonlySource
 from kstore.log.recoveries import NO_RECOVERY, Kind, Recovery, lost_offset
 from kstore.log.storage.directory import DiskDirectory
 from kstore.log.storage.reader_files import QUEUE_MAGIC
@@ -24,16 +25,16 @@ def forget_lost_records(directory: str, name: TopicPartition, recoveries: Sequen
     """`directory` is the complete new copy, and `recoveries` are those of the source. Raises KstoreError, OSError."""
     if not recoveries:
         return
-    with ReadonlyLog(directory, name) as log:
+    with closing(ReadonlySource(directory, name)) as log:
         for path in reader_files(log):
             if (changed := _without_lost_records(path, recoveries, log)) is not None:
                 Path(path).write_bytes(changed)
                 DiskDirectory(os.path.dirname(path)).sync_file(os.path.basename(path))
 
 
-def _without_lost_records(path: str, recoveries: Sequence[Recovery], log: ReadonlyLog) -> bytes | None:
+def _without_lost_records(path: str, recoveries: Sequence[Recovery], log: ReadonlySource) -> bytes | None:
     """None if the file needs no change."""
-    stored, name = Path(path).read_bytes(), str(log._topic_partition)
+    stored, name = Path(path).read_bytes(), str(log.topic_partition)
     if stored.split(b" ", 3)[2:3] != [name.encode()]:
         return None
     if stored.startswith(QUEUE_MAGIC):
@@ -48,7 +49,7 @@ def _without_lost_records(path: str, recoveries: Sequence[Recovery], log: Readon
     return cursor_lines(name, *place_at(log, offset), NO_RECOVERY)
 
 
-def _lost_offset(recoveries: Sequence[Recovery], log: ReadonlyLog, recovery_id: int, end_offset: int) -> int | None:
+def _lost_offset(recoveries: Sequence[Recovery], log: ReadonlySource, recovery_id: int, end_offset: int) -> int | None:
     """The end of the backup counts as one more crash, because the source may not have been recovered yet."""
-    own = recoveries[-1]._replace(id=-1, kind=Kind.CRASH, end_offset=log.end_offset)
+    own = recoveries[-1]._replace(id=-1, kind=Kind.CRASH, end_offset=log.bounds()[1])
     return lost_offset([*recoveries, own], recovery_id, end_offset)

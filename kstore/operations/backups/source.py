@@ -23,7 +23,7 @@ from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.queues.finished import first_words, readers_in
 from kstore.embedded.queues.stored_queue import read_queue
 from kstore.embedded.reading.cursor_file import parse_commit
-from kstore.embedded.readonly.log import ReadonlyLog
+from kstore.embedded.readonly.source import ReadonlySource
 from kstore.errors import BackupError, CorruptRecordError, CursorError, QueueError
 from kstore.log.dirs.contents import partitions_in
 from kstore.log.dirs.dir_lock import is_locked_by_kafka
@@ -213,7 +213,9 @@ class Source:
 
     def _transaction_log_ends(self) -> dict[TopicPartition, int]:
         found = ((root, name) for root in self.roots for name in partitions_in(root))
-        return {name: ReadonlyLog(root, name).end_offset for root, name in found if name.topic == TRANSACTIONS_TOPIC}
+        return {
+            name: ReadonlySource(root, name).bounds()[1] for root, name in found if name.topic == TRANSACTIONS_TOPIC
+        }
 
 
 def _read_checkpoint(path: str) -> Mapping[TopicPartition, int]:
@@ -296,7 +298,7 @@ def _read_reader(path: str) -> bytes:
     words = first_words(path)
     name = parse_partition_dir_name(os.fsdecode(words[-1])) or TopicPartition("", 0)
     if words[0] == QUEUE_MAGIC:
-        return read_queue(path, ReadonlyLog(os.path.dirname(path), name)).content
+        return read_queue(path, ReadonlySource(os.path.dirname(path), name)).content
     if content := Path(path).read_bytes():
         parse_commit(content, path, str(name))
     return content

@@ -11,7 +11,8 @@ from kstore.common.extras import how_to_install
 from kstore.common.late_imports import load
 from kstore.common.times import Duration, seconds_of
 from kstore.embedded.paths.home import expand_home
-from kstore.embedded.reading.readable import READER_NAME, ReadableLog
+from kstore.embedded.readable import ReadableLog
+from kstore.embedded.reading.arguments import READER_NAME
 from kstore.errors import ConfigError, ForwardError, InvalidTopicError
 from kstore.operations.forwarding.origin import Origin
 

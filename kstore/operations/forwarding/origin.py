@@ -57,7 +57,9 @@ class Origin(ExitStack):
         with ExitStack() as stack:
             self._log = log = stack.enter_context(open_readonly(path))
             _refuse_replica(log)
-            self._cursor = _ExactCursor(log, log._reader_file("cursor", None, f"{log.path}/{cursor}.cursor"))._open()
+            self._cursor = _ExactCursor(
+                log._source, log._reader_file("cursor", None, f"{log.path}/{cursor}.cursor")
+            )._open()
             if not try_flock(stack.enter_context(open(self._cursor.path, "rb")).fileno()):
                 raise ForwardError(f"another forwarder is using the cursor {self._cursor.path}")
             self.path, self.log_id = log.path, keep_log_id(log.path)
@@ -89,17 +91,17 @@ class Origin(ExitStack):
         return is_same and writer_of(root) is Writer.LIVE
 
     def place_at(self, offset: int) -> Place:
-        start_offset, end_offset = self._log._bounds()
+        start_offset, end_offset = self._log._source.bounds()
         if not start_offset <= offset <= end_offset:
             raise ForwardError(f"cannot reset to {offset}: {self.path} has the offsets {start_offset} to {end_offset}")
         sync_tail(self.path, end_offset)
-        return place_at(self._log, offset)
+        return place_at(self._log._source, offset)
 
     def begin(self) -> None:
         """Stores the start of a new cursor, so that a deletion is noticed even before the first record has arrived."""
         if self._cursor._file.read() is None:
             try:
-                self._log._require_head()
+                self._log._source.require_head()
             except OffsetOutOfRangeError:
                 advice = reset_advice(self._log.start_offset, "send only the records on this disk")
                 raise ForwardError(f"the oldest records of {self.path} are in an archive. {advice}") from None
@@ -126,7 +128,7 @@ class Origin(ExitStack):
                 f" its own name. {advice}"
             )
         try:
-            check_place(self._log, position.place)
+            check_place(self._log._source, position.place)
             if position.place.offset > own.offset:
                 self._check_unproven(position, recovery_id)
         except OffsetOutOfRangeError as error:
@@ -138,8 +140,11 @@ class Origin(ExitStack):
 
     def _check_unproven(self, position: Position, recovery_id: int) -> None:
         """Compaction may have removed the record that would show a restore. Raises OffsetOutOfRangeError."""
-        check_losses(self._log, recovery_id, position.place)
-        if position.restore_id != self.restore_id and readable_at(self._log, position.place.record_offset) is None:
+        check_losses(self._log._source, recovery_id, position.place)
+        if (
+            position.restore_id != self.restore_id
+            and readable_at(self._log._source, position.place.record_offset) is None
+        ):
             raise OffsetOutOfRangeError("it was restored, and no longer has the last record that was sent")
 
     def _safe_offset(self) -> int:

@@ -115,7 +115,7 @@ def test_cancelled_follow_removes_its_watcher(run: Run, tmp_path: Path) -> None:
             waiting.cancel()
             with pytest.raises(asyncio.CancelledError):
                 await waiting
-            assert not any(log._host._watchers.values())  # type: ignore[attr-defined]
+            assert not any(log._source.host._watchers.values())  # type: ignore[attr-defined]
 
     run(main())
 

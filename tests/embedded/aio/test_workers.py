@@ -99,7 +99,7 @@ def test_wait_in_a_quiet_log_skips_the_short_pauses_if_inotify_works(tmp_path, m
     monkeypatch.setattr(waiting.Signal, "wait", pause)
     monkeypatch.setattr(waiting.changes, "waking", lambda *_: nullcontext(is_watched))
     with open_log(tmp_path, shared=True) as log:
-        log._news_s -= 1
+        log._source._news_s -= 1
         asyncio.run(kstore.AsyncLog(log).wait(0))
     assert len(pauses_s) == (1 if is_watched else 7)
 

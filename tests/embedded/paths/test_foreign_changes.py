@@ -50,7 +50,7 @@ with kstore.Log.open(sys.argv[1], shared=True) as log:
 @pytest.mark.parametrize("shared", [False, True])
 def test_readers_of_a_deleted_log_leave_its_successor_alone(tmp_path, request, shared):
     old = open_log(tmp_path / "jobs", shared=shared)
-    request.addfinalizer(old._host._drop_files if shared else old._host.abandon)
+    request.addfinalizer(old._source.host._drop_files if shared else old._source.host.abandon)
     fill(old, 2)
     queue, cursor = old.queue("jobs"), old.cursor("reader")
     list(cursor)

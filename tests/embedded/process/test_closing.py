@@ -4,7 +4,9 @@ import asyncio
 import threading
 import weakref
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -270,8 +272,25 @@ def test_owner_keeps_no_log_that_the_program_has_dropped(
         owner.create("orders")
         kept, dropped = owner.log("orders"), weakref.ref(owner.log("orders"))
         assert dropped() is None
-        assert len(owner._logs._logs) == 1
+        assert len(owner._logs._sources) == 1
     assert kept.is_closed
+
+
+@pytest.mark.parametrize(
+    "open_owner", [kstore.LogStore.open, kstore.Broker, partial(kstore.LogStore.open, readonly=True)]
+)
+def test_close_of_the_owner_ends_the_readers_of_a_dropped_log(
+    open_owner: Callable[[Path], Any], tmp_path: Path
+) -> None:
+    with kstore.LogStore.open(tmp_path) as store:
+        store.create("orders")
+        store.log("orders").append("tea", key="ann")
+    with open_owner(tmp_path) as owner:
+        table, following = owner.log("orders").table(), owner.log("orders").follow()
+        assert table["ann"] == b"tea"
+    for read in (lambda: table["ann"], lambda: next(following)):
+        with pytest.raises(kstore.ClosedError, match="the log orders-0 is closed"):
+            read()
 
 
 @pytest.mark.parametrize("open_owner", [kstore.LogStore.open, kstore.Broker])

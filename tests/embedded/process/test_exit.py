@@ -76,7 +76,7 @@ def test_log_is_closed_in_order(tmp_path, name, shared):
 FROZEN = """
 class Clock(kstore.ManualClock):
     def now_ms(self):
-        if threading.current_thread().name == "user" and not getattr(log._host, "_duty", log._host).is_idle:
+        if threading.current_thread().name == "user" and not getattr(host := log._source.host, "_duty", host).is_idle:
             is_inside.set()
             threading.Event().wait()
         return super().now_ms()

@@ -19,9 +19,9 @@ def stop():
     os.kill(os.getpid(), signal.SIGSTOP)
 """
 HOLDS = {
-    "end": "log._host.run_exclusive(stop)",
-    "turn": "log._host._membership.take(TURN); stop()",
-    "work": "log._host._membership.take(MAINTAINER); stop()",
+    "end": "log._source.host.run_exclusive(stop)",
+    "turn": "log._source.host._membership.take(TURN); stop()",
+    "work": "log._source.host._membership.take(MAINTAINER); stop()",
     "queue": "log.queue('jobs')._file.run(stop)",
 }
 CALLS = {

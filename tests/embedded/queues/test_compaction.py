@@ -62,7 +62,7 @@ def test_background_work_keeps_jobs_and_their_tombstones(writer):
     writer.queue("mailer").close()
     add_jobs(writer, 2)
     for _ in range(3):
-        writer._clock().advance(days=8)
+        writer._source.clock().advance(days=8)
         writer.tend()
     assert drain(writer.queue("mailer")) == [0, 1, 2]
 

@@ -35,7 +35,7 @@ def test_backlog_is_worked_off_after_a_restart(tmp_path, file_system, monkeypatc
                 assert (job.offset, job.delivery_count) == (offset, 1)
             one.discard(*other.failed())
             assert log.delete_finished("mailer") == last + 1
-            log._clock().advance(hours=1)
+            log._source.clock().advance(hours=1)
             log.tend()
             assert log.append(bytes(500_000)) == last + 1
 

@@ -85,7 +85,7 @@ class Model(ExitStack):
             self.states[offset] = RETURNED
             del self.held[offset]
         # A `take` releases the jobs of ended workers only ten times a second, unless it finds no other job.
-        self.workers[-1]._file.run(self.workers[-1]._dispenser._sweep, self.log._clock().now_ms())
+        self.workers[-1]._file.run(self.workers[-1]._dispenser._sweep, self.log._source.clock().now_ms())
 
     def delete(self):
         self.log.delete_before(self.workers[0].offset)

@@ -57,7 +57,7 @@ def test_reset_after_a_truncation_skips_no_listed_job(writer, resets):
     writer.truncate_to(3)
     for _ in range(resets):
         queue.reset(3)
-    writer._clock().advance(hours=1)
+    writer._source.clock().advance(hours=1)
     assert drain(queue) == [0, 1, 2]
 
 

@@ -57,7 +57,7 @@ def test_failed_jobs_are_listed_put_back_and_discarded(writer, new_queue, caplog
 
 def test_released_job_waits_for_its_delay(writer):
     fill(writer, 1)
-    queue, clock = writer.queue("jobs", retry_delay_s=[1, timedelta(minutes=1)]), writer._host.clock
+    queue, clock = writer.queue("jobs", retry_delay_s=[1, timedelta(minutes=1)]), writer._source.host.clock
     job = queue.take()
     for own_delay_s, delay_s in [(None, 1), (None, 60), (5, 5), (None, 60)]:
         job.release(delay_s=own_delay_s)
@@ -70,7 +70,7 @@ def test_released_job_waits_for_its_delay(writer):
 
 def test_job_returns_after_its_lock_unless_it_is_renewed(writer):
     fill(writer, 2)
-    queue, clock = writer.queue("jobs", lock_s=10), writer._host.clock
+    queue, clock = writer.queue("jobs", lock_s=10), writer._source.host.clock
     renewed, late = queue
     clock.advance(seconds=9)
     renewed.renew()
@@ -251,7 +251,7 @@ def test_compaction_keeps_the_jobs_that_follow_a_truncation(tmp_path):
         log.truncate_to(1)
         for key in "deef":
             log.append("new", key=key)
-        log._host.clock.advance(hours=1)
+        log._source.host.clock.advance(hours=1)
         log.tend()
         with pytest.raises(kstore.QueueError, match=r"queue.reset\(1\)"):
             log.queue("jobs").take()
@@ -263,7 +263,7 @@ def test_job_is_failed_when_its_last_lock_ends_and_stays_so_after_a_reset(writer
     fill(writer, 3)
     queue = writer.queue("jobs", lock_s=1, max_deliveries=1)
     job = queue.take()
-    writer._host.clock.advance(seconds=1)
+    writer._source.host.clock.advance(seconds=1)
     queue.take().accept()
     assert failures(queue) == [(job.offset, 1, False)]
     writer.delete_before(1)

@@ -33,7 +33,7 @@ def test_workers_that_start_together_leave_one_run(log):
         [run] = workers[0].delayed()
         assert (run.not_before_ms % 3_600_000, log[run.offset].value) == (0, b"report")
         for number in range(3):
-            log._clock().advance(hours=1)
+            log._source.clock().advance(hours=1)
             assert [offset for done in pool.map(drain, workers) for offset in done] == [number]
     assert log.end_offset == 4
 
@@ -42,7 +42,7 @@ def test_workers_that_start_together_leave_one_run(log):
 def test_one_next_run_is_left_however_a_run_ends(log, end):
     queue = start_worker(log, max_deliveries=3)
     for number in range(1, 3):
-        log._clock().advance(hours=1)
+        log._source.clock().advance(hours=1)
         list(map(end, queue))
         start_worker(log).close()
         assert [run.offset for run in queue.delayed()] == [number]
@@ -50,7 +50,7 @@ def test_one_next_run_is_left_however_a_run_ends(log, end):
 
 def test_job_runs_once_after_a_long_pause(log):
     start_worker(log).close()
-    log._clock().advance(days=30)
+    log._source.clock().advance(days=30)
     queue = start_worker(log)
     assert (drain(queue), queue.counts().delayed) == ([0], 1)
 
@@ -59,7 +59,7 @@ def test_runs_do_not_pile_up_behind_a_backlog(log):
     fill(log, 3)
     queue = start_worker(log)
     for _ in range(3):
-        log._clock().advance(hours=1)
+        log._source.clock().advance(hours=1)
         queue.take().accept()
     assert (drain(queue), log.end_offset) == ([3], 5)
 
@@ -68,20 +68,20 @@ def test_series_continues_after_a_discarded_run(log):
     queue = start_worker(log)
     queue.discard(*queue.delayed())
     for expected in ([], [1]):
-        log._clock().advance(hours=1)
+        log._source.clock().advance(hours=1)
         assert drain(queue) == expected
 
 
 def test_run_that_is_far_ahead_is_replaced(log):
     """A clock that was ahead leaves the same as a longer period."""
     start_worker(log).close()
-    log._clock().advance(hours=1)
+    log._source.clock().advance(hours=1)
     with log.queue("jobs") as queue:
         queue.every("report", 720 * HOUR)
         assert drain(queue) == [0]
     queue = start_worker(log)
     assert [run.offset for run in queue.delayed()] == [2]
-    log._clock().advance(hours=1)
+    log._source.clock().advance(hours=1)
     assert drain(queue) == [2]
 
 
@@ -102,7 +102,7 @@ def test_other_worker_appends_the_run_that_a_killed_one_has_not(tmp_path):
 
     with open_log(tmp_path, shared=True) as log:
         queue = start_worker(log, max_deliveries=1)
-        log._clock().advance(hours=1)
+        log._source.clock().advance(hours=1)
         assert in_a_child(die_before_the_put) == {"died": 0}
         assert (drain(queue), queue.counts()[:4]) == ([], (0, 0, 1, 1))
 
@@ -112,7 +112,7 @@ def test_failed_append_stops_no_worker_and_is_repeated(log, monkeypatch, caplog)
         raise kstore.KafkaStorageError("the disk is full")
 
     queue = start_worker(log)
-    log._clock().advance(hours=1)
+    log._source.clock().advance(hours=1)
     with monkeypatch.context() as patch:
         patch.setattr(Table, "put", refuse)
         assert drain(queue) == [0]
@@ -124,7 +124,7 @@ def test_every_with_asyncio(log):
     async def main():
         async with kstore.AsyncLog(log).queue("jobs") as queue:
             await asyncio.gather(*(queue.every("report", 60, '{"kind": "report"}') for _ in range(5)))
-            log._clock().advance(seconds=60)
+            log._source.clock().advance(seconds=60)
             async with await queue.take() as job:
                 return job.json(), (await queue.counts())[:3]
 

@@ -5,6 +5,7 @@ import errno
 import fcntl
 import os
 import signal
+from contextlib import closing
 from datetime import timedelta
 from pathlib import Path
 
@@ -41,9 +42,9 @@ def test_delayed_jobs_wait_for_their_time_and_stop_no_other(log):
     with log.queue("jobs", max_unfinished=2) as queue:
         assert drain(queue) == [10]
     queue = log.queue("jobs", max_unfinished=2)
-    log._clock().advance(seconds=1)
+    log._source.clock().advance(seconds=1)
     assert (drain(queue), queue.delayed()) == (list(range(1, 10)), [(0, NOW + 3_600_000)])
-    log._clock().advance(hours=1)
+    log._source.clock().advance(hours=1)
     assert queue.take().delivery_count == 1
     with pytest.raises(ValueError, match="milliseconds"):
         log.append("in seconds", not_before=NOW // 1000)
@@ -67,12 +68,12 @@ def test_counts(log):
     running = queue.take()
     queue.take().reject()
     queue.take().release(delay_s=60)
-    log._clock().advance(seconds=5)
+    log._source.clock().advance(seconds=5)
     assert queue.counts() == (3, 1, 2, 1, 5)
     running.accept()
     drain(queue)
     assert queue.counts() == (0, 0, 2, 1, None)
-    log._clock().advance(hours=1)
+    log._source.clock().advance(hours=1)
     assert queue.counts() == (2, 0, 0, 1, 3605)
 
 
@@ -81,7 +82,7 @@ def test_looking_changes_nothing(log, end):
     log.append("100 euros")
     worker = log.queue("pay", max_deliveries=1, lock_s=1)
     held = [worker.take()]
-    ends = {"its worker ends": worker.close, "its lock expires": lambda: log._clock().advance(seconds=1)}
+    ends = {"its worker ends": worker.close, "its lock expires": lambda: log._source.clock().advance(seconds=1)}
     ends.get(end, held.clear)()
     before, viewer = Path(worker.path).read_bytes(), worker if end == "it is dropped" else log.queue("pay")
     assert (viewer.counts()[:4], viewer.failed(), viewer.delayed(), viewer.offset) == ((1, 0, 0, 0), [], [], 0)
@@ -115,7 +116,7 @@ def test_failed_job_that_keeps_a_segment_is_named_with_its_command(tmp_path, sha
         drain(queue)
         log.tend()
         log.tend()
-        kept = log.size_in_bytes - log._fetch(1, 1).position
+        kept = log.size_in_bytes - log._source.fetch(1, 1).position
     [line] = caplog.messages
     assert f"at offset 1 keeps {kept} bytes" in line
     assert f"`kstore log discard {log.path} mailer --failed --execute`" in line
@@ -148,7 +149,7 @@ def test_traps_are_named(tmp_path, caplog):
 @pytest.mark.parametrize("shared", [False, True])
 def test_delay_beyond_the_retention_is_refused(tmp_path, shared):
     with open_log(tmp_path, shared=shared, retention_ms=HOUR) as log, log.batch() as batch:
-        headers = {"kstore.not_before": str(log._clock().now_ms() + 3_600_001)}
+        headers = {"kstore.not_before": str(log._source.clock().now_ms() + 3_600_001)}
         for append in (
             lambda: log.append("job", not_before=2 * HOUR),
             lambda: batch.append("job", not_before=2 * HOUR),
@@ -228,7 +229,7 @@ def test_last_delivery_after_a_crash_runs_alone_in_its_process(writer, monkeypat
     fill(writer, 4)
     with writer.queue("jobs", max_deliveries=2, lock_s=1) as crashing:
         held = [crashing.take(), crashing.take()]
-    writer._clock().advance(seconds=2)
+    writer._source.clock().advance(seconds=2)
     one, other = (writer.queue("jobs", max_deliveries=2) for _ in range(2))
     with one.take() as job:
         assert (job.offset, other.take(timeout_s=0)) == (held[0].offset, None)
@@ -327,3 +328,14 @@ def test_short_programs_that_finish_all_jobs_get_no_warning(tmp_path, shared, ca
             log.extend([b"job"] * count)
             assert len(drain(queue)) == count
     assert not [record for record in caplog.records if record.levelname in ("WARNING", "ERROR")]
+
+
+def test_background_work_deletes_finished_jobs_of_a_queue_whose_log_was_dropped(tmp_path, shared, monkeypatch):
+    monkeypatch.setattr(tending, "MAINTENANCE_INTERVAL_S", 0.01)
+    log = kstore.Log.open(tmp_path, shared=shared, segment_bytes=1024, delete_finished="jobs")
+    fill(log, 100)
+    queue, host = log.queue("jobs"), log._source.host
+    del log
+    with closing(host), queue, kstore.Log.open(tmp_path, readonly=True) as reader:
+        assert len(drain(queue)) == 100
+        wait_for(lambda: reader.start_offset > 0)

@@ -25,7 +25,7 @@ def update(log):
 
 def expire_tombstones(log):
     log.compact()
-    log._host.clock.advance(days=2)
+    log._source.host.clock.advance(days=2)
     log.compact()
 
 
@@ -117,7 +117,7 @@ def test_forgotten_read_is_reported_until_it_is_dropped(writer, readable, caplog
     update(writer)
     for warnings in (2, 3, 4):
         assert caplog.text.count("waits for an unfinished read") == warnings
-        writer._host.clock.advance(hours=2)
+        writer._source.host.clock.advance(hours=2)
         writer.tend()
     del records
     update(writer)

@@ -82,7 +82,7 @@ def test_readonly_follower_repeats_nothing_after_a_kill_of_the_writer(tmp_path):
     following = cursor.follow()
     next(following)
     cursor.commit()
-    writer._host.abandon()
+    writer._source.host.abandon()
     with open_log(tmp_path) as writer:
         fill(writer, 5)
         assert offsets(next(following) for _ in range(3)) == [1, 2, 3]

@@ -36,14 +36,14 @@ class Transactions:
         self.of_open: dict[int, list[int]] = {}
 
     def _append(self, data: bytearray, origin: str) -> int:
-        log, partition = self.log, self.log._partition
+        log, partition = self.log, self.log._source.partition
 
         def append() -> int:
             return partition.append_as_leader(data, 0, len(data), required_acks=1, now_ms=NOW, origin=origin)[
                 0
             ].first_offset
 
-        offset = log._host.call_locked(append)
+        offset = log._source.host.call_locked(append)
         if partition.log.must_flush:
             log.flush()
         return offset
@@ -206,7 +206,7 @@ def test_readonly_log_reads_on_when_older_records_are_deleted_meanwhile(
         transactions.write(1)
         transactions.end(1, commit=number % 2 == 0)
     reader = kstore.Log.open(tmp_path / "events", readonly=True)
-    fetch = reader._fetch
+    fetch = reader._source.fetch
 
     def delete_and_fetch(offset: int, max_bytes: int) -> object:
         if not log.is_closed:
@@ -214,7 +214,7 @@ def test_readonly_log_reads_on_when_older_records_are_deleted_meanwhile(
             log.close()  # writes the new start offset
         return fetch(offset, max_bytes)
 
-    monkeypatch.setattr(reader, "_fetch", delete_and_fetch)
+    monkeypatch.setattr(reader._source, "fetch", delete_and_fetch)
     assert committed(reader, 4) == transactions.committed(4) != []
 
 
@@ -356,7 +356,9 @@ def test_all_readers_return_only_committed_records_by_default(writer, readable, 
 
 
 def test_log_without_transactions_is_not_searched_for_any(writer, readable, tmp_path, monkeypatch):
-    monkeypatch.setattr(type(readable), "_committed_finder", lambda *_: lambda *_: pytest.fail("a search has begun"))
+    monkeypatch.setattr(
+        type(readable._source), "committed_finder", lambda *_: lambda *_: pytest.fail("a search has begun")
+    )
     writer.extend([b"a", b"b"])
     cursor, queue = readable.cursor(path=tmp_path / "cursor"), readable.queue(path=tmp_path / "queue")
     assert queue.counts().waiting == 2

@@ -37,14 +37,14 @@ def log(request):
 def meanwhile(table, change) -> None:
     """Runs `change` once, after the next `put` has compared the key, and before it takes the lock of the appends."""
     log, changes = table._log, [change]
-    append = log._conditional_append()
+    append = log._source.conditional_append()
 
     def change_and_append(message, condition):
         while changes:
             changes.pop()()
         return append(message, condition)
 
-    log._conditional_append = lambda: change_and_append
+    log._source.conditional_append = lambda: change_and_append
 
 
 def test_key_is_created_changed_and_deleted(log):
@@ -138,8 +138,8 @@ def test_offset_that_a_truncation_has_reused_conflicts(writer, is_late):
 
 def test_record_that_waits_for_its_flush_conflicts_and_becomes_visible(tmp_path):
     with open_log(tmp_path, flush_messages=1) as log:
-        table, data = log.table(), log._encoder.encode_all([kstore.Message("theirs", "ann")], 0).build()
-        log._host._append_rarely(log._partition, data, None, 0, None)
+        table, data = log.table(), log._source.encoder.encode_all([kstore.Message("theirs", "ann")], 0).build()
+        log._source.host._append_rarely(log._source.partition, data, None, 0, None)
         assert table.latest("ann") is None
         with pytest.raises(OffsetConflictError):
             table.put("ann", "mine", replaces=None)
@@ -185,8 +185,8 @@ def test_eight_busy_writers_of_other_keys_cause_no_second_attempt(tmp_path, requ
     log = kstore.Log.open(tmp_path, shared=shared)
     request.addfinalizer(log.close)
     table, done, attempts = log.table(), threading.Event(), Counter()
-    append = log._conditional_append()
-    log._conditional_append = lambda: lambda *arguments: attempts.update(["append"]) or append(*arguments)
+    append = log._source.conditional_append()
+    log._source.conditional_append = lambda: lambda *arguments: attempts.update(["append"]) or append(*arguments)
     with ThreadPoolExecutor(8) as threads:
         writers = [threads.submit(write, number) for number in range(8)]
         try:

@@ -154,7 +154,7 @@ def test_run_ends_when_its_records_are_removed(tmp_path, kind, removal):
                     look_up()
             return
         if removal == "retention":
-            scene.writer._clock().advance(hours=1)
+            scene.writer._source.clock().advance(hours=1)
             scene.writer.tend()
         else:
             scene.writer.delete_before(180)

@@ -233,7 +233,7 @@ def test_other_threads_read_parts_and_end_with_an_abandoned_stream(
     del stream
     wait_for_idle_threads()
     assert len(readers) < 12
-    assert not writer._holds
+    assert not writer._source._holds
 
 
 def test_scan_works_while_its_thread_holds_the_lock_of_the_log(
@@ -242,7 +242,7 @@ def test_scan_works_while_its_thread_holds_the_lock_of_the_log(
     """A signal handler may do that."""
     monkeypatch.setattr(arrow, "BATCH_BYTES", 1000)
     fill(writer, 1000)
-    assert writer._host.call_locked(lambda: scanned(writer.scan())) == list(range(1000))
+    assert writer._source.host.call_locked(lambda: scanned(writer.scan())) == list(range(1000))
 
 
 @pytest.mark.parametrize("is_in_step", [False, True])
@@ -267,7 +267,7 @@ def test_started_stream_does_not_wait_for_a_thread_that_needs_its_lock(
         return pieces(part)
 
     def can_lock() -> bool:
-        thread = threading.Thread(target=writer._host.run_locked, args=(int,))
+        thread = threading.Thread(target=writer._source.host.run_locked, args=(int,))
         thread.start()
         thread.join(2)
         return not thread.is_alive()
@@ -282,9 +282,9 @@ def test_started_stream_does_not_wait_for_a_thread_that_needs_its_lock(
     assert has_begun.wait(10)
     if is_in_step:
         with pytest.raises(kstore.ReentrantCallError):
-            writer._host.call_step(read_on)
+            writer._source.host.call_step(read_on)
     else:
-        assert found + writer._host.call_locked(read_on) == list(range(300))
+        assert found + writer._source.host.call_locked(read_on) == list(range(300))
     wait_for_idle_threads()
     assert not has_failed.is_set()
 
@@ -344,7 +344,7 @@ def test_cuts_follow_the_size_of_the_records(writer: kstore.Log) -> None:
     positions = dict(zip((each.next_offset for each in batches), accumulate(map(len, batches)), strict=True)) | {0: 0}
     ends = [0]
     while ends[-1] < writer.end_offset:
-        ends.append(find_cut(writer._fetch, ends[-1], writer.end_offset, 100_000).end_offset)
+        ends.append(find_cut(writer._source.fetch, ends[-1], writer.end_offset, 100_000).end_offset)
     sizes = [positions[end] - positions[start] for start, end in pairwise(ends)]
     assert sum(not LEAST_PART <= size / 100_000 <= MOST_PART for size in sizes) <= 6
     assert max(sizes) < 200_000

@@ -25,7 +25,7 @@ def test_table_follows_appends_compaction_deletion_and_truncation(tmp_path, kind
     with open_log(tmp_path, shared=kind == "shared", **OPTIONS) as log:
         table = (kstore.Log.open(tmp_path, readonly=True) if kind == "readonly" else log).table()
         for step in range(25):
-            log._clock().advance(seconds=1)
+            log._source.clock().advance(seconds=1)
             values = [None, b"", b"%d" % step]
             offsets = log.extend(kstore.Message(chance.choice(values), key) for key in chance.choices(KEYS, k=60))
             if chance.random() < 0.4:
@@ -93,7 +93,7 @@ def test_error_while_it_begins_again_loses_no_key(writer, monkeypatch):
     writer.append("admin", key="ann")
     table = writer.table()
     with monkeypatch.context() as patch:
-        patch.setattr(writer, "_bounds", refuse)
+        patch.setattr(writer._source, "bounds", refuse)
         with pytest.raises(OSError, match=r"^$"):
             table._begin_again()
     assert table == {b"ann": b"admin"}

@@ -58,14 +58,14 @@ def test_truncation_ahead_of_the_follower_is_no_error(logs):
 def test_piece_that_was_read_just_before_a_truncation_is_read_again(tmp_path, monkeypatch):
     def read_and_truncate(offset, max_bytes):
         monkeypatch.undo()
-        old = reader.content(log._fetch(offset, max_bytes))
+        old = reader.content(log._source.fetch(offset, max_bytes))
         log.truncate_to(2)
         append(log, b"new", range(2, 5))
         return old
 
     with kstore.Log.open(tmp_path) as log:
         append(log, b"old", range(5))
-        monkeypatch.setattr(log, "_fetch", read_and_truncate)
+        monkeypatch.setattr(log._source, "fetch", read_and_truncate)
         assert [record.value[:3] for record in log.follow(0, timeout_s=0)] == [b"old"] * 2 + [b"new"] * 3
 
 

@@ -34,7 +34,7 @@ def first_new_record(tmp_path, monkeypatch, read, pause_s, **options):
         is_asleep.set()
         yield from itertools.repeat(pause_s)
 
-    for module in ("kstore.embedded.readonly.log", "kstore.embedded.aio.waiting"):
+    for module in ("kstore.embedded.readonly.polling", "kstore.embedded.aio.waiting"):
         monkeypatch.setattr(f"{module}.pauses_s", pauses_s)
     with open_log(tmp_path, **options) as log, ThreadPoolExecutor(1) as threads:
         fill(log, 1)

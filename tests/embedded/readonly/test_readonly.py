@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 import kstore
-from kstore.embedded.readonly import log as readonly_log
+from kstore.embedded.readonly import source as file_source
 from kstore.embedded.readonly.segment import OpenSegment
 from kstore.log.storage import cached_file
 from tests.fix_broker import Client, StartBroker, batch
@@ -237,7 +237,7 @@ def test_a_log_that_is_compacted_is_read_without_a_gap_at_each_step(tmp_path: Pa
             log.append(bytes(50) if i % 5 else None, key=b"%d" % i, timestamp_ms=NOW + i)
         log.flush()
         clock.advance(hours=1)
-        work = log._host.logs.cleaner.take(clock.now_ms())  # type: ignore[attr-defined]
+        work = log._source.host.logs.cleaner.take(clock.now_ms())  # type: ignore[attr-defined]
         steps = []
         with kstore.Log.open(tmp_path, readonly=True) as reader:
             while not work.done:
@@ -440,7 +440,7 @@ def test_closing_a_readonly_log_ends_its_followers(segments: tuple[kstore.Log, k
 
 def test_read_outlasts_a_compaction_that_keeps_replacing_its_segment(tmp_path, monkeypatch):
     def open_after_a_compaction(*arguments, **options):
-        if writer.end_offset < 3 * readonly_log.LOOKS:
+        if writer.end_offset < 3 * file_source.LOOKS:
             writer.append(str(writer.end_offset), key="key")
             writer.compact()
             raise FileNotFoundError
@@ -449,6 +449,6 @@ def test_read_outlasts_a_compaction_that_keeps_replacing_its_segment(tmp_path, m
     with kstore.Log.open(tmp_path, cleanup_policy="compact") as writer:
         writer.append("first", key="other")
         with kstore.Log.open(tmp_path, readonly=True) as reader:
-            open_segment = readonly_log.OpenSegment
-            monkeypatch.setattr(readonly_log, "OpenSegment", open_after_a_compaction)
+            open_segment = file_source.OpenSegment
+            monkeypatch.setattr(file_source, "OpenSegment", open_after_a_compaction)
             assert reader[0].value == b"first"

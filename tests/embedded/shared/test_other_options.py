@@ -46,7 +46,7 @@ def test_deletion_waits_for_the_members_that_would_keep_the_records(tmp_path, ca
                 deleting.append(str(number), key="same")
             drain(deleting.queue("jobs"))
             for log in (deleting, keeping):
-                log._clock().advance(hours=1)
+                log._source.clock().advance(hours=1)
                 log.tend()
             if "compaction" in case:
                 deleting.compact()
@@ -59,7 +59,7 @@ def test_deletion_waits_for_the_members_that_would_keep_the_records(tmp_path, ca
 def test_other_options_pause_no_deletion_that_all_agree_on(tmp_path, caplog):
     with open_shared(tmp_path, retention_ms=1000) as log, open_shared(tmp_path, retention_ms=1000, flush_ms=5):
         fill(log, 3)
-        log._clock().advance(hours=1)
+        log._source.clock().advance(hours=1)
         log.tend()
         assert (log.start_offset, "paused" in caplog.text) == (3, False)
 

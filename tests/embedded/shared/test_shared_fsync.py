@@ -84,7 +84,7 @@ def test_failed_fsync_of_one_member_fails_the_flush_of_another(members):
 
 def test_member_that_was_killed_in_its_fsync_holds_up_no_other(members):
     killed, other = members.join(2)
-    assert killed._host.page.take_flush_turn(0, 1000)
+    assert killed._source.host.page.take_flush_turn(0, 1000)
     fill_flushed(other, 3)
     assert other.flushed_offset == other.end_offset
 

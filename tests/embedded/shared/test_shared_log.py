@@ -118,7 +118,7 @@ def test_batch_of_a_killed_appender_stays_only_if_it_is_whole(tmp_path, written,
     with open_shared(tmp_path) as log:
         log.append(bytes(300))
         batch = (1).to_bytes(8) + first_segment(log).read_bytes()[8:]
-        log._host.page.begin_change()
+        log._source.host.page.begin_change()
         with first_segment(log).open("ab") as file:
             file.write(batch[:written])
         assert log.end_offset == log.append("next") == 1 + kept
@@ -130,13 +130,13 @@ def test_keeper_leaves_the_records_behind_its_end(tmp_path, monkeypatch):
     with open_shared(tmp_path, **options) as log, open_shared(tmp_path, **options) as other:
         fill(log, 20)
         for each in (log, other):
-            each._host.clock.advance(hours=1)
+            each._source.host.clock.advance(hours=1)
         with monkeypatch.context() as patch:
             patch.setattr(Maintainer, "index", lambda maintainer: fill(other, 20))
             log.tend()
         assert 0 < log.start_offset <= 20
         assert offsets(other.read(20)) == list(range(20, other.end_offset))
-        log._host.clock.advance(hours=1)
+        log._source.host.clock.advance(hours=1)
         log.tend()
         assert other.start_offset == other.append("next")
 
@@ -146,7 +146,7 @@ def test_background_work_compacts(tmp_path, monkeypatch):
     with kstore.Log.open(tmp_path, shared=True, cleanup_policy="compact", segment_bytes=1000) as log:
         for number in range(100):
             log.append(str(number), key="only")
-        wait_for(lambda: log._clean_offset() > 0)
+        wait_for(lambda: log._source.clean_offset() > 0)
         log.compact()
         assert offsets(log) == [99]
 
@@ -248,7 +248,7 @@ def test_process_that_outlives_a_restore_stops_and_changes_nothing(tmp_path, ste
     steps = {
         "roll": lambda: log.append(bytes(600)),
         "tend": log.tend,
-        "background": lambda: log._host.tend(is_background=True),
+        "background": lambda: log._source.host.tend(is_background=True),
     }
     for call in (steps[step], lambda: log.append(b"small"), log.close):
         with pytest.raises(kstore.KafkaStorageError, match="moved, deleted or replaced"):

@@ -76,7 +76,7 @@ def test_reader_follows_a_truncation_that_leaves_the_same_size(tmp_path):
 
 def test_queue_warns_of_no_kept_bytes_because_of_zeros(tmp_path, opened):
     fill_flushed(log := opened(tmp_path))
-    assert log._bytes_from(0) == log.size_in_bytes
+    assert log._source.bytes_from(0) == log.size_in_bytes
 
 
 @pytest.mark.parametrize("harm", ["changed byte", "zeroed sector"])

@@ -37,7 +37,7 @@ def test_log_with_rare_or_large_flushes_gets_no_zeros(tmp_path, opened, appends,
             log.append(bytes(size))
         assert zeros_of(log) == 0
         log.flush()
-        log._clock().advance(seconds=pause_s)
+        log._source.clock().advance(seconds=pause_s)
 
 
 @pytest.mark.parametrize("size", [1000, 2 * PIECE_BYTES])

@@ -68,7 +68,9 @@ def test_deletion_between_cut_and_pin_waits(tmp_path, broker, monkeypatch):
 
     def delete():
         log.delete_before(8)
-        log._host.call_locked(lambda: log._partition.log.delete_old_segments(now_ms=log._host.clock.now_ms()))
+        log._source.host.call_locked(
+            lambda: log._source.partition.log.delete_old_segments(now_ms=log._source.host.clock.now_ms())
+        )
 
     after_first_call(monkeypatch, source.SnapshotClient, "take", delete)
     kstore.backup(tmp_path / "source", tmp_path / "backup")

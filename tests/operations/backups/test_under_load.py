@@ -114,7 +114,7 @@ def test_each_backup_of_a_busy_broker_is_consistent(tmp_path, backups):
         load = Load(broker)
         running = [threads.submit(load.transact), threads.submit(load.work)]
         try:
-            wait_for(lambda: broker.log("latest")._clean_offset() > 0 and broker.log("recent").start_offset > 0)
+            wait_for(lambda: broker.log("latest")._source.clean_offset() > 0 and broker.log("recent").start_offset > 0)
             for _ in range(backups):
                 load.may_run.set()
                 committed, appended = load.committed, load.appended

@@ -55,15 +55,15 @@ def test_broker_of_a_cluster_flushes_with_dynamic_settings_too(cluster):
 )
 def test_broker_in_a_program_flushes_if_it_has_a_directory(tmp_path, has_directory, options, flush_messages):
     with kstore.Broker(tmp_path if has_directory else ":memory:", **options) as broker:
-        assert broker.log("t")._config.flush_messages == flush_messages
+        assert broker.log("t")._source.config.flush_messages == flush_messages
 
 
 def test_store_without_flushes_keeps_no_later_broker_from_flushing(tmp_path):
     with kstore.LogStore.open(tmp_path, durable=False) as store:
         store.create("t")
-        assert store.log("t")._config.flush_messages == LONG_MAX
+        assert store.log("t")._source.config.flush_messages == LONG_MAX
     with kstore.Broker(tmp_path) as broker:
-        assert broker.log("t")._config.flush_messages == 1
+        assert broker.log("t")._source.config.flush_messages == 1
 
 
 @pytest.mark.parametrize("kind", [EphemeralBroker, EphemeralCluster])

@@ -7,7 +7,8 @@ from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.output import some_of
 from kstore.client.stores.background import map_ahead
 from kstore.client.stores.catalog import ArchivedTopic
-from kstore.embedded.archives.log import ArchivedLog, Caches
+from kstore.embedded.archives.log import ArchivedLog
+from kstore.embedded.archives.source import ArchiveSource, Caches
 from kstore.embedded.archives.walking import FOLDER, find_partitions
 from kstore.embedded.readonly.log import ReadonlyLog
 
@@ -35,4 +36,4 @@ class Archives(NamedTuple):
         if missing := set(numbers) - {number for _, number in found}:
             raise UsageError(f"{self.address} has no partition {min(missing)} of '{found[0][0].name}'")
         chosen = [(topic, number) for topic, number in found if not numbers or number in numbers]
-        return list(map_ahead(lambda each: ArchivedLog(*each, caches), chosen))
+        return list(map_ahead(lambda each: ArchivedLog(ArchiveSource(*each, caches)), chosen))

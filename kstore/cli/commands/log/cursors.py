@@ -31,8 +31,8 @@ def show_cursors(path: str | Archives, files: list[str], *, as_json: bool) -> bo
     is_intact = True
     for file, log in _find_cursors(path, files).items():
         try:
-            offset = (cursor := Cursor(log, file)).offset
-            names = {"log": str(log._topic_partition), "cursor": _name_of(file)}
+            offset = (cursor := Cursor(log._source, file)).offset
+            names = {"log": str(log._source.topic_partition), "cursor": _name_of(file)}
             rows.append({**names, "offset": offset, "lag": max(0, log.end_offset - offset)})
             cursor._check_place()
         except KstoreError as error:
@@ -46,7 +46,7 @@ def seek(path: str | Archives, name: str, target: int | str, *, executes: bool) 
     """`target` is an offset, "start" or "end". Raises UsageError, KstoreError, OSError."""
     file, log = _find_cursor(path, name)
     offset, end_offset = range_from(log, target)
-    cursor, is_damaged = Cursor(log, file), False
+    cursor, is_damaged = Cursor(log._source, file), False
     try:
         text = f"move it from offset {cursor.offset} to {offset}"
         if (skipped := offset - max(cursor.offset, log.start_offset)) > 0:
@@ -76,9 +76,9 @@ def _find_cursors(path: str | Archives, files: list[str]) -> dict[str, ReadonlyL
     """The logs by the files of their cursors: the ones in the directory, and `files`."""
     if isinstance(path, str):
         logs = find_logs(path)
-        cursors = {file: log for log in logs.values() for file in reader_files(log) if _is_cursor(file)}
+        cursors = {file: log for log in logs.values() for file in reader_files(log._source) if _is_cursor(file)}
     elif files:
-        logs, cursors = {str(log._topic_partition): log for log in path.logs_of_one_topic()}, {}
+        logs, cursors = {str(log._source.topic_partition): log for log in path.logs_of_one_topic()}, {}
     else:
         raise UsageError("an archive contains no cursors; name the cursor's own file, such as ./uplink.cursor")
     for file in files:

@@ -19,6 +19,7 @@ from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.reading.views.scan import Scan
 from kstore.embedded.readonly.absent_partitions import AbsentPartitions
 from kstore.embedded.readonly.log import ReadonlyLog, open_readonly
+from kstore.embedded.readonly.source import ReadonlySource
 from kstore.embedded.readonly.tail_warnings import TailWarnings
 from kstore.errors import KstoreError
 from kstore.log.dirs.contents import partitions_in
@@ -34,10 +35,10 @@ class ShownScan(Scan):
         is_from_start = options.start.kind == BEGINNING
         for log in logs:
             if options.start.kind not in (BEGINNING, END, "time") and _absolute(log, options.start) < log.start_offset:
-                log._require_head()
+                log._source.require_head()
         super().__init__(
             [
-                (log, None if is_from_start else offset_in(log, options.start), offset_in(log, options.until))
+                (log._source, None if is_from_start else offset_in(log, options.start), offset_in(log, options.until))
                 for log in logs
             ],
             time_of(options.start),
@@ -63,7 +64,7 @@ class ShownScan(Scan):
     def require_no_loss(self, logs: list[ReadonlyLog]) -> None:
         """After the scan. `logs` are in the order of its ranges."""
         for log, wanted in zip(logs, self._ranges, strict=True):
-            for lost in log._lost_offsets:
+            for lost in log._source.lost_offsets:
                 if lost.start < wanted.until and lost.stop > wanted.offset:
                     raise CommandError(
                         f"the export is incomplete, because {log.topic}-{log.partition} lacks the offsets {lost.start}"
@@ -76,7 +77,7 @@ class ShownScan(Scan):
         for log, (_, offset, until, end_offset, *_) in zip(logs, self._ranges, strict=True):
             if self._reached[log.partition] >= until:
                 continue
-            stable_end = max(log.start_offset, log._committed_finder(end_offset)(until - 1, until).end_offset)
+            stable_end = max(log.start_offset, log._source.committed_finder(end_offset)(until - 1, until).end_offset)
             if hidden := range(max(offset, stable_end), until):
                 first = next(log.read_batches(stable_end), None)
                 producer_id = first.producer_id if first is not None and first.is_transactional else None
@@ -127,7 +128,10 @@ def choose_format(given: str | None, output: str | None) -> str:
 
 def find_logs(path: str, topic: str | None, numbers: list[int] | None) -> list[ReadonlyLog]:
     tails = TailWarnings()
-    logs = [open_readonly(path)] if has_segments(path) else [ReadonlyLog(path, at, tails) for at in partitions_in(path)]
+    if has_segments(path):
+        logs = [open_readonly(path)]
+    else:
+        logs = [ReadonlyLog(ReadonlySource(path, each, tails)) for each in partitions_in(path)]
     topics, absent = sorted({log.topic for log in logs}), AbsentPartitions(path)
     if not topics:
         raise UsageError(f"{path} is neither a log directory nor the directory of a partition")

@@ -3,7 +3,6 @@
 import os
 from collections.abc import Iterator
 from enum import Enum, auto
-from functools import partial
 
 from kstore._native.system_clock import SystemClock
 from kstore.cli.terminal.errors import UsageError
@@ -29,6 +28,7 @@ from kstore.embedded.queues.workers import Worker
 from kstore.embedded.reading.isolation import READ_COMMITTED
 from kstore.embedded.reading.places import readable_at
 from kstore.embedded.readonly.log import ReadonlyLog, open_readonly
+from kstore.embedded.readonly.source import ReadonlySource
 from kstore.errors import KstoreError
 from kstore.log.dirs.contents import partitions_in
 from kstore.log.queues.deliveries import AVAILABLE, Change
@@ -66,11 +66,11 @@ def show_queues(path: str, files: list[str], view: View, *, as_json: bool) -> bo
     for file, log in find_queues(path, files).items():
         names = {"log": os.path.basename(log.path), "queue": name_of(file)}
         try:
-            queue = read_queue(file, log).without_lost_records()
+            queue = read_queue(file, log._source).without_lost_records()
             rows += [{**names, **row, **_content(log, row, as_json)} for row in ROWS[view](queue, log)]
             need = Need(file, queue.deliveries.start_offset, sorted(queue.failed))
             if view in (View.COUNTS, View.FAILED) and (size := _kept_bytes(queue, log)):
-                notes.append(describe_failed_jobs(log, need, size))
+                notes.append(describe_failed_jobs(log._source, need, size))
             if view is View.COUNTS and rows[-1]["waiting"]:
                 notes += _describe_retries(queue)
         except KstoreError as error:
@@ -89,7 +89,10 @@ def name_of(file: str) -> str:
 def find_logs(path: str) -> dict[str, ReadonlyLog]:
     """The logs in a log directory, or the one in a partition's directory, by their names."""
     path = os.path.realpath(path)
-    found = [open_readonly(path)] if has_segments(path) else map(partial(ReadonlyLog, path), partitions_in(path))
+    if has_segments(path):
+        found = [open_readonly(path)]
+    else:
+        found = [ReadonlyLog(ReadonlySource(path, each)) for each in partitions_in(path)]
     if not (logs := {os.path.basename(log.path): log for log in found}):
         raise UsageError(f"{path} has no log")
     return logs
@@ -98,7 +101,7 @@ def find_logs(path: str) -> dict[str, ReadonlyLog]:
 def find_queues(path: str, files: list[str]) -> dict[str, ReadonlyLog]:
     """The logs by the files of their queues: the ones in the directory, and `files`."""
     logs = find_logs(path)
-    queues = {file: log for log in logs.values() for file in reader_files(log) if _is_queue(file)}
+    queues = {file: log for log in logs.values() for file in reader_files(log._source) if _is_queue(file)}
     for file in files:
         if first_words(file)[0] == CURSOR_MAGIC:
             raise UsageError(f"{file} is a cursor, not a queue. `kstore log seek` moves it")
@@ -125,11 +128,13 @@ def look_at(queue: StoredQueue) -> State:
 def _kept_bytes(queue: StoredQueue, log: ReadonlyLog) -> int:
     if not queue.failed:
         return 0
-    return kept_bytes(log, min(queue.failed), min(queue.deliveries.start_offset, first_unfinished_offset(log)))
+    return kept_bytes(
+        log._source, min(queue.failed), min(queue.deliveries.start_offset, first_unfinished_offset(log._source))
+    )
 
 
 def _counts(queue: StoredQueue, log: ReadonlyLog) -> Iterator[Row]:
-    counts = Counter(log, READ_COMMITTED).counts(look_at(queue), SystemClock().now_ms())
+    counts = Counter(log._source, READ_COMMITTED).counts(look_at(queue), SystemClock().now_ms())
     yield counts._asdict() | {
         "first_failed_offset": min(queue.failed, default=None),
         "kept_bytes": _kept_bytes(queue, log),
@@ -150,14 +155,14 @@ def _failures(queue: StoredQueue, log: ReadonlyLog) -> Iterator[Row]:
 
 def _delays(queue: StoredQueue, log: ReadonlyLog) -> Iterator[Row]:
     errors = ErrorFile(queue.path).read()
-    for job in Counter(log, READ_COMMITTED).delayed(look_at(queue), SystemClock().now_ms()):
+    for job in Counter(log._source, READ_COMMITTED).delayed(look_at(queue), SystemClock().now_ms()):
         status: Change | None = queue.deliveries.status_of(job.offset)
         count = 0 if status is None else status.count
         yield job._asdict() | {"deliveries": count, "error": errors.get(job.offset) if count else None}
 
 
 def _waiting(queue: StoredQueue, log: ReadonlyLog) -> Iterator[Row]:
-    for offset in Counter(log, READ_COMMITTED).waiting(look_at(queue), SystemClock().now_ms()):
+    for offset in Counter(log._source, READ_COMMITTED).waiting(look_at(queue), SystemClock().now_ms()):
         status: Change | None = queue.deliveries.status_of(offset)
         yield {"offset": offset, "deliveries": 0 if status is None else status.count}
 
@@ -166,7 +171,7 @@ def _content(log: ReadonlyLog, row: Row, as_json: bool) -> Row:
     """The key and value of the job in a row, as text. They are None if the record is gone or damaged."""
     if "offset" not in row:
         return {}
-    record = readable_at(log, row["offset"])
+    record = readable_at(log._source, row["offset"])
     parts = (None, None) if record is None else (record.key, record.value)
     key, value = (None if part is None else part.decode(errors="backslashreplace") for part in parts)
     if as_json:

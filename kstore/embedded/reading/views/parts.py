@@ -61,11 +61,11 @@ class Parts(ABC):
 
 
 class OwnScanner:
-    """A kind of log that reads all ranges of a scan itself, so that it can work ahead across partitions."""
+    """A kind of source that reads all ranges of a scan itself, so that it can work ahead across partitions."""
 
     @staticmethod
     @abstractmethod
-    def _scan(ranges: Sequence[Range], times: Times, isolation: Isolation) -> Parts:
+    def scan(ranges: Sequence[Range], times: Times, isolation: Isolation) -> Parts:
         """The parts may also contain records of other times."""
 
 

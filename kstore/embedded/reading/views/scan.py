@@ -46,21 +46,21 @@ class Scan:
         self._ranges = [self._fix(*each) for each in ranges]
 
     def _fix(self, log: Source, offset: int | None, until: int | None) -> Range:
-        log._isolate(self._isolation)  # It raises for an unknown one.
+        log.isolate(self._isolation)  # It raises for an unknown one.
         is_stable, is_from_start = self._isolation == READ_COMMITTED, offset is None
         if is_from_start:
-            log._require_head(self._times.since_ms)
-        offset, until, hold = log._held_range(offset, until, is_stable=is_stable)
-        watch = log._truncation_watch(until)
+            log.require_head(self._times.since_ms)
+        offset, until, hold = log.held_range(offset, until, is_stable=is_stable)
+        watch = log.truncation_watch(until)
         if self._times.since_ms > 0 and not isinstance(log, OwnScanner):
             # No search finds the end for `before`, because timestamps need not increase.
-            first = log._find(self._times.since_ms)
+            first = log.offset_for_timestamp(self._times.since_ms)
             # The search checks no CRC. The batch before its result is read too, in case its timestamp is damaged.
             offset = max(offset, (until if first is None else min(first, until)) - 1)
-        return Range(log, offset, until, log._stable_end() if is_stable else until, watch, hold, is_from_start)
+        return Range(log, offset, until, log.stable_end() if is_stable else until, watch, hold, is_from_start)
 
     def __repr__(self) -> str:
-        ranges = ", ".join(f"{each.log._topic_partition} [{each.offset}, {each.until})" for each in self._ranges)
+        ranges = ", ".join(f"{each.log.topic_partition} [{each.offset}, {each.until})" for each in self._ranges)
         return f"<Scan of {ranges}>"
 
     def to_reader(self) -> pa.RecordBatchReader:
@@ -84,7 +84,7 @@ class Scan:
 
     def _parts(self) -> Parts:
         if self._ranges and isinstance(log := self._ranges[0].log, OwnScanner):
-            return log._scan(self._ranges, self._times, self._isolation)
+            return log.scan(self._ranges, self._times, self._isolation)
         return LogParts(self._ranges, self._isolation)
 
     def _on_progress(self, partition: int, offset: int) -> None:
@@ -92,25 +92,25 @@ class Scan:
 
 
 def topic_ranges(
-    log_of: Callable[[int], Source],
+    source_of: Callable[[int], Source],
     known: Sequence[int],
     partitions: Iterable[int] | None,
     offset: Offsets,
     until: Offsets,
     open_all: Callable[[Callable[[int], Source], list[int]], Iterable[Source]] = map,
 ) -> Iterator[tuple[Source, int | None, int | None]]:
-    """The ranges of a Scan for the arguments of `LogStore.scan`. `log_of` raises for an unknown partition."""
+    """The ranges of a Scan for the arguments of `LogStore.scan`. `source_of` raises for an unknown partition."""
     if partitions is not None and not isinstance(partitions, Iterable):
         raise TypeError(f"partitions must be a list of ints or None, not {partitions!r:.80}")
     for offsets in (offset, until):
         for number in offsets if isinstance(offsets, Mapping) else ():
             if (checked := offset_of("a partition", number)) not in known:
-                log_of(checked)
+                source_of(checked)
     numbers = [
         offset_of("each of partitions", each) for each in dict.fromkeys(known if partitions is None else partitions)
     ]
-    for number, log in zip(numbers, open_all(log_of, numbers), strict=True):
+    for number, log in zip(numbers, open_all(source_of, numbers), strict=True):
         first, end = (each.get(number) if isinstance(each, Mapping) else each for each in (offset, until))
         if first is not None and not isinstance(offset, Mapping):
-            first = min(offset_of("offset", first), log._bounds()[1])  # Some partitions may be shorter.
+            first = min(offset_of("offset", first), log.bounds()[1])  # Some partitions may be shorter.
         yield log, first, end

@@ -41,14 +41,14 @@ class Table(TableCore, Mapping[bytes, bytes]):
 
     def __init__(self, log: Source) -> None:
         self._log = log
-        self._guard = Guard(f"the table of {log._topic_partition}")
-        self._guard.inner = log._read_lock
+        self._guard = Guard(f"the table of {log.topic_partition}")
+        self._guard.inner = log.read_lock
         self._version: object = None
         self._begin_again()
         self._catch_up()
 
     def __repr__(self) -> str:
-        return f"<Table of {self._log._topic_partition} in {self._log.path!r}>"
+        return f"<Table of {self._log.topic_partition} in {self._log.path!r}>"
 
     def __len__(self) -> int:
         return self._guard.run_step(lambda: len(self._catch_up()))
@@ -89,13 +89,13 @@ class Table(TableCore, Mapping[bytes, bytes]):
         ValueError if the log is read-only.
         """
         log, key = self._log, _key_of(key)
-        append = log._conditional_append()
+        append = log.conditional_append()
         if replaces is not None and not isinstance(replaces, Record):
             raise TypeError(f"replaces must be the Record from latest(key), or None, not {replaces!r:.80}")
         message, obstacle = Message(value, key, pairs(headers), timestamp_ms), None
         while True:
             # Compaction must not remove a tombstone that the condition has to find.
-            watch, hold = log._truncation_watch(0), log._hold(is_stable=True)
+            watch, hold = log.truncation_watch(0), log.hold(is_stable=True)
             try:
                 current, end_offset = self._guard.run_step(lambda: (self._find_latest(key), self._end_offset))
                 if current != replaces:
@@ -133,7 +133,7 @@ class Table(TableCore, Mapping[bytes, bytes]):
     @override
     def _relocate(self, offset: int) -> None:
         def relocate() -> None:
-            records = self._log._fetch(offset, RELOCATED_BYTES)
+            records = self._log.fetch(offset, RELOCATED_BYTES)
             if not isinstance(records, bytes):
                 self._keys.relocate(piece_of(records.read(), self._start_offset, self._end_offset, records.position))
 
@@ -141,7 +141,7 @@ class Table(TableCore, Mapping[bytes, bytes]):
             self._guard.run_step(relocate)
 
     def _select(self) -> tuple[Selection, Progress]:
-        hold = self._log._hold(is_stable=True)
+        hold = self._log.hold(is_stable=True)
         selection = self._guard.run_step(lambda: Selection(self._catch_up()))
         span = selection.span
         return selection, Progress(self._log, span.start, span.stop, hold=hold)
@@ -151,18 +151,18 @@ class Table(TableCore, Mapping[bytes, bytes]):
     def _begin_again(self) -> None:
         self._version, self._end_offset = None, LOST
         self._keys = KeyOffsets()
-        self._was_rewritten = self._log._rewrite_watch()
-        self._find_committed = self._log._committed_finder()
+        self._was_rewritten = self._log.rewrite_watch()
+        self._find_committed = self._log.committed_finder()
         # `_keys` has the records between these offsets.
-        self._start_offset = self._log._bounds()[0]
-        self._watch = self._log._truncation_watch(self._start_offset)
+        self._start_offset = self._log.bounds()[0]
+        self._watch = self._log.truncation_watch(self._start_offset)
         self._end_offset = self._start_offset
 
     def _catch_up(self) -> KeyOffsets:
-        version = self._log._version()
+        version = self._log.version()
         if version != self._version:
             self._version = None
-            self._log._check_intact()
+            self._log.check_intact()
             while not self._read_on():
                 self._begin_again()
             self._keys.on_log_changed()
@@ -175,10 +175,10 @@ class Table(TableCore, Mapping[bytes, bytes]):
         if self._was_rewritten(self._end_offset):
             return False
         try:
-            offset, until, hold = log._held_range(self._end_offset, None, is_stable=True)
+            offset, until, hold = log.held_range(self._end_offset, None, is_stable=True)
             if self._watch.check(offset) or self._watch.is_in_doubt:
                 return False
-            self._end_offset, watch = LOST, log._truncation_watch(until)
+            self._end_offset, watch = LOST, log.truncation_watch(until)
             progress = Progress(log, offset, until, self._find_committed, hold=hold)
             for piece in progress.pieces():
                 self._keys.add(piece)
@@ -188,7 +188,7 @@ class Table(TableCore, Mapping[bytes, bytes]):
         if had_keys and self._may_have_missed_tombstones(offset):
             return False
         self._end_offset, self._watch = progress.offset, watch
-        if (start_offset := log._bounds()[0]) > self._start_offset:
+        if (start_offset := log.bounds()[0]) > self._start_offset:
             self._keys.remove_below(start_offset)
             self._start_offset = start_offset
         return True
@@ -196,7 +196,7 @@ class Table(TableCore, Mapping[bytes, bytes]):
     def _may_have_missed_tombstones(self, offset: int) -> bool:
         """Kafka does not note the tombstones that it removes."""
         log = self._log
-        return removed_offset(log) >= offset or (log._may_be_kafkas and log._clean_offset() > offset)
+        return removed_offset(log) >= offset or (log.may_be_kafkas and log.clean_offset() > offset)
 
 
 def _key_of(key: object) -> bytes:

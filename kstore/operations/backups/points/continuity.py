@@ -2,10 +2,10 @@
 
 import os
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import closing, suppress
 
 from kstore.embedded.reading.reader import batch_from
-from kstore.embedded.readonly.log import ReadonlyLog
+from kstore.embedded.readonly.source import ReadonlySource
 from kstore.log.dirs.contents import partitions_in
 from kstore.log.file_table import LOG_ID_FILE
 from kstore.log.log_id import keep_log_id, read_restore_id
@@ -65,12 +65,12 @@ def check_continued(log: SourceLog, before: LogEntry, segments: Mapping[str, Fil
     clean_offset = max(log.clean_offset, read_notes(DiskDirectory(log.path)).clean_offset)
     end_offset = max(each.next_offset for each in segments.values())
     last = max((each for each in segments.values() if each.size), key=lambda each: each.next_offset, default=None)
-    with ReadonlyLog(log.root, log.name) as found:
-        start_offset, found_end = found._bounds_of_files()
+    with closing(ReadonlySource(log.root, log.name)) as found:
+        start_offset, found_end = found.bounds_of_files()
         is_continued = found_end >= end_offset
         # Compaction and the removal of deleted records rewrite batches.
         if is_continued and last is not None and last.next_offset > max(start_offset, clean_offset):
-            batch = batch_from(found._fetch, last.next_offset - 1)
+            batch = batch_from(found.fetch, last.next_offset - 1)
             is_continued = batch is not None and (batch.crc == last.last_crc or batch.base_offset <= start_offset > 0)
     if not is_continued:
         raise NotContinuedError(

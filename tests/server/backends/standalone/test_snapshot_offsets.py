@@ -21,7 +21,7 @@ def log(tmp_path):
 @pytest.fixture
 def service(tmp_path, log):
     (tmp_path / "meta.properties").touch()
-    with closing(SnapshotService(log._host.logs, log._partition.log.log_dir)) as service:
+    with closing(SnapshotService(log._source.host.logs, log._source.partition.log.log_dir)) as service:
         yield service
 
 
@@ -45,7 +45,7 @@ def answer(service, now_ms=0):
 
 
 def is_held(log):
-    return log._partition.log.log_dir.keeps_segments
+    return log._source.partition.log.log_dir.keeps_segments
 
 
 def test_stopped_backups_lose_their_cuts_and_hide_no_other(tmp_path, log, service, ask):
@@ -83,7 +83,7 @@ def test_backup_distrusts_a_file_that_outlasts_the_deadline(tmp_path, service, m
 
 def test_round_of_retention_waits_for_the_end_of_a_hold(log, service, ask):
     fill(log, 12)
-    logs, now_ms = log._host.logs, log._host.clock.now_ms()
+    logs, now_ms = log._source.host.logs, log._source.host.clock.now_ms()
     with ask(5):
         answer(service)
         logs.begin_retention(logs.logs.values())
