@@ -116,3 +116,20 @@ class Record:
     "A public class."
 """
     assert misplaced_texts(stub) == {"module", "LogCore", "LogCore.read"}
+
+
+@pytest.mark.full
+def test_each_python_method_that_native_code_may_call_is_marked_as_an_override():
+    """mypy then reports the method if its declaration in the stub is renamed or removed."""
+    unmarked = []
+    for file in KSTORE.rglob("*.py"):
+        for node in ast.parse(file.read_text()).body if re.search(r"\wCore\b", file.read_text()) else ():
+            if isinstance(node, ast.ClassDef):
+                names = {name for base in node.bases for name in declared(ast.unparse(base).partition("[")[0])}
+                unmarked += [
+                    f"{node.name}.{method.name}"
+                    for method in node.body
+                    if isinstance(method, ast.FunctionDef) and method.name in names - {"__init__"}
+                    if "override" not in map(ast.unparse, method.decorator_list)
+                ]
+    assert unmarked == []

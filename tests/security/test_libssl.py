@@ -12,7 +12,7 @@ from tests.judge.secured_listeners import Pki
 def test_newer_python_serves_tls_and_warns_once(
     pki: Pki, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(libssl, "LAST_KNOWN_PYTHON", (3, 10))
+    monkeypatch.setattr(libssl, "LAST_KNOWN_PYTHON", (3, 13))
     monkeypatch.setattr(libssl, "_library", cache(libssl._library.__wrapped__))
     libssl.warn_if_unreachable.cache_clear()
     for _ in range(2):
