@@ -6,7 +6,7 @@ from operator import attrgetter
 from statistics import median
 from typing import NamedTuple
 
-from benchmarks.runner import KSTORE, PEER, Result
+from benchmarks.runner import KSTORE, PEER
 from kstore import __version__
 
 
@@ -45,7 +45,7 @@ class Figure(NamedTuple):
         return ratio_of_pairs(self.peer, self.kstore)
 
 
-def figure_of(
+def figure_of[Result](
     name: str,
     unit: str,
     results: Mapping[str, Sequence[Result]],

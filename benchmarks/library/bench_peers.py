@@ -68,7 +68,7 @@ def seconds_of(work: Callable[[], object], clock: Callable[[], float] = time.pro
     return clock() - began
 
 
-def interleave(
+def interleave[Result](
     benchmark: Any, rounds: Mapping[str, Callable[[], Result]], count: int = ROUNDS
 ) -> list[dict[str, Result]]:
     """The seconds of each engine in each round. The order changes, and a first round is only a warm-up."""

@@ -11,7 +11,7 @@ from kstore.errors import BrokerUnreachableError, InvalidRequestError
 from kstore.model import LATEST_TIMESTAMP
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
 from kstore.protocol.messages.metadata import MetadataRequest
-from kstore.protocol.schema import RequestMessage, ResponseType
+from kstore.protocol.schema import Message, RequestMessage
 from kstore.replica.partition import CONSUMER
 
 METADATA_VERSION, LIST_VERSION = 9, 5
@@ -59,7 +59,9 @@ class LatestOffsets:
                 if each.leader_id in brokers:
                     self._leaders.setdefault(each.partition_index, brokers[each.leader_id])
 
-    async def _send(self, address: Address, request: RequestMessage[ResponseType], version: int) -> ResponseType | None:
+    async def _send[ResponseType: Message](
+        self, address: Address, request: RequestMessage[ResponseType], version: int
+    ) -> ResponseType | None:
         if address not in self._clients:
             self._clients[address] = BrokerClient(*address, client_id="latest-offsets")
         try:

@@ -609,7 +609,7 @@ def test_a_log_that_ends_behind_its_last_record_is_followed_in_peace(tmp_path: P
 
 def test_importing_kstore_imports_only_the_guard_for_late_imports() -> None:
     done = run_program("import sys; before = set(sys.modules); import kstore; print(sorted(set(sys.modules) - before))")
-    assert done.stdout == "['gc', 'kstore', 'kstore.common.late_imports']\n"
+    assert done.stdout == "['gc', 'kstore', 'kstore.common', 'kstore.common.late_imports']\n"
 
 
 def test_a_log_loads_no_server() -> None:

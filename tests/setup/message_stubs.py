@@ -46,7 +46,8 @@ def class_lines(kind: type[Message], names: set[str]) -> Iterator[str]:
 def other_lines(node: ast.stmt) -> Iterator[str]:
     """The declaration of a function, a constant or a class that is no message."""
     if isinstance(node, ast.FunctionDef):
-        yield f"def {node.name}({ast.unparse(node.args)}) -> {ast.unparse(node.returns)}: ..."
+        parameters = f"[{', '.join(map(ast.unparse, node.type_params))}]" if node.type_params else ""
+        yield f"def {node.name}{parameters}({ast.unparse(node.args)}) -> {ast.unparse(node.returns)}: ..."
     elif isinstance(node, ast.AnnAssign):
         yield f"{ast.unparse(node.target)}: {ast.unparse(node.annotation)}"
     elif isinstance(node, ast.ClassDef):
