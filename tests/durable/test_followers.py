@@ -100,9 +100,10 @@ def test_failed_directory_ends_the_wait_for_a_void_entry_and_gets_no_round(broke
         return await done
 
     log, journal = partition_of(broker).log, journal_of(broker)
-    position = journal.current.position
+    file = journal.current  # The broker stops after the failure, and then has no current file.
+    position = file.position
     assert "broken" in str(broker._host.run(truncate_on_a_failed_disk()))
-    assert journal.current.position == position
+    assert file.position == position
 
 
 def test_truncation_continues_when_the_journal_is_given_back_before_its_void_entry(broker, tmp_path):
