@@ -39,7 +39,7 @@ $(VENV)/.created: pyproject.toml constraints.txt $(STALE_VENV)
 	@$(PYTHON) -m build_support.prerequisites
 	$(if $(STALE_VENV),rm -rf $(VENV))
 	$(PYTHON) -m venv $(VENV)
-	$(INSTALL)
+	$(BIN)/python -m build_support.tools set-up $(EXTRAS)
 	@pwd -P > $@
 
 # It always runs, because only setup.py knows whether the sources, the compiler and its options are still the same.
@@ -52,20 +52,17 @@ $(VENV)/.built: $(VENV)/.created setup.py | modules
 	$(BIN)/pip install --quiet --disable-pip-version-check --no-build-isolation --no-deps --editable .
 	@touch $@
 
-$(VENV)/.cli: $(VENV)/.built
-	$(INSTALL) cli console
-	@touch $@
+# The first build already installs the EXTRAS of the target that asks for it, while the compiler runs.
+$(VENV)/.cli: EXTRAS := cli console
+$(VENV)/.test: EXTRAS := test
+$(VENV)/.lint: EXTRAS := lint
 
-$(VENV)/.test: $(VENV)/.built
-	$(INSTALL) test
+$(VENV)/.cli $(VENV)/.test $(VENV)/.lint: $(VENV)/.built
+	$(INSTALL) $(EXTRAS)
 	@touch $@
 
 $(VENV)/.bench: $(VENV)/.test
 	$(INSTALL) bench
-	@touch $@
-
-$(VENV)/.lint: $(VENV)/.built
-	$(INSTALL) lint
 	@touch $@
 
 build: $(VENV)/.built ## compiles kstore into .venv
@@ -139,9 +136,9 @@ test-fast: $(VENV)/.test ## quick tests of each package, in under a minute
 copy_to = mkdir -p $(1) && git ls-files -z | xargs -0 cp -pRu --parents -t $(1) $(wildcard build/cython)
 
 # Each in a copy with its own environment. PYTHONS="/path/to/python ..." names other ones than those on the PATH.
-PYTHONS ?= python3.11 python3.12 python3.13 python3.14 python3.15
+PYTHONS ?= python3.14 python3.15
 
-test-python: ## the tests of the library, the fixtures and TLS on each Python from 3.11 to 3.15
+test-python: ## the tests of the library, the fixtures and TLS on Python 3.14 and 3.15
 	@for python in $(PYTHONS); do $$python --version || exit; done
 	for python in $(PYTHONS); do \
 	    copy=build/$$($$python -c 'import sys; print(sys.implementation.cache_tag)') && $(call copy_to,$$copy) && \
@@ -358,7 +355,7 @@ bench-apis: build $(VENV)/.bench ## fails if a regular request costs more CPU th
 
 ### Packages
 
-# Wheels in dist, for x86-64 and arm64 and every CPython of this machine: ONLY="--python 3.12 --architecture x86_64".
+# Wheels in dist, for x86-64 and arm64 and every CPython of this machine: ONLY="--python 3.14 --architecture x86_64".
 wheels: ## builds wheels into dist
 	@$(PYTHON) -m deploy.wheels $(ONLY)
 

@@ -130,14 +130,16 @@ class BuildNative(build_ext):
                 header = precompile_python_header(scratch, self.compile_command(options.module_flags(is_gcc=True)))
                 for step in steps.values():
                     step.command.extend(["-include", str(header)])
-            self.run_steps("compiled module", list(steps.values()))
+            # The largest come first, so that no core is idle at the end.
+            largest_first = sorted(steps, key=lambda module: module.path.stat().st_size, reverse=True)
+            self.run_steps("compiled module", [steps[module] for module in largest_first])
 
     def compile_command(self, flags: list[str]) -> list[str]:
         includes = [f"-I{directory}" for directory in self.include_dirs]
         return [*self.compiler.compiler_so, *flags, *self.warnings, *includes]
 
     def plan_module(self, module: Translation) -> Step:
-        return self.plan_object(module.path, module.name, options.module_flags(self.is_gcc))
+        return self.plan_object(module.path, module.name, options.module_flags(self.is_gcc, module.name))
 
     def plan_object(self, source: Path, name: str, flags: list[str]) -> Step:
         # Python's version stands for its headers, because their directories differ between virtual environments.

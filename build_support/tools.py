@@ -1,10 +1,11 @@
 """Installs Python packages for `make` in the versions of constraints.txt, so that a new tool breaks no old commit.
 
-    python -m build_support.tools install [EXTRA ...]   without an extra: the build tools and kstore's dependencies
+    python -m build_support.tools set-up [EXTRA ...]    installs kstore's dependencies while the native modules compile
+    python -m build_support.tools install EXTRA ...
     python -m build_support.tools renew                 pins the newest versions
 
-pip does not read that file when it builds kstore for a user. So the pinned Cython is also the upper bound in
-pyproject.toml. `make` and pip then choose the same Cython, even from an index that only has older ones.
+The tests run only with the pinned versions, so those are also the lower bounds in pyproject.toml. pip does not read
+constraints.txt when it builds kstore for a user, so Cython is pinned in pyproject.toml too.
 """
 
 import re
@@ -12,20 +13,26 @@ import subprocess
 import sys
 import tempfile
 import tomllib
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 PROJECT = Path("pyproject.toml")
 CONSTRAINTS = Path("constraints.txt")
 HEADER = "# The versions that `make` installs. `make constraints` renews this file.\n"
 PIP_INSTALL = [sys.executable, "-m", "pip", "install", "--disable-pip-version-check"]
-CYTHON_BOUND = re.compile(r"(cython>=[\d.]+),<=[\d.]+")
+# A requirement in quotes, up to the version of its lower bound or its pin.
+BOUND = re.compile(r"""["'](?P<name>[\w-]+)(\[[\w,]+\])?[>=]=(?P<version>\d[\w.]*)""")
+COMPILE = [sys.executable, "setup.py", "--quiet", "build_ext", "--inplace"]
+
+
+def build_tools() -> list[str]:
+    return list(tomllib.loads(PROJECT.read_text())["build-system"]["requires"])
 
 
 def requirements(extras: list[str]) -> list[str]:
-    settings = tomllib.loads(PROJECT.read_text())
-    if extras:
-        return [each for extra in extras for each in settings["project"]["optional-dependencies"][extra]]
-    return ["pip>=23", *settings["build-system"]["requires"], *settings["project"]["dependencies"]]
+    """kstore's dependencies, and those of these extras."""
+    project = tomllib.loads(PROJECT.read_text())["project"]
+    return [*project["dependencies"], *(each for extra in extras for each in project["optional-dependencies"][extra])]
 
 
 def install(packages: list[str]) -> int:
@@ -45,22 +52,40 @@ def install(packages: list[str]) -> int:
     return subprocess.run([*PIP_INSTALL, "--quiet", *packages]).returncode
 
 
+def set_up(extras: list[str]) -> int:
+    """Installs the build tools, and then the other packages while the compiler runs. Returns the exit status."""
+    if status := install(build_tools()):
+        return status
+    with ThreadPoolExecutor(1) as thread:
+        installing = thread.submit(install, requirements(extras))
+        return subprocess.run(COMPILE).returncode or installing.result()
+
+
 def renew() -> None:
-    """uv resolves the versions for all Pythons and systems at once, which pip cannot do."""
+    """Pins the newest versions, and raises the bounds to them. uv resolves them for all Pythons and systems at once."""
     project = tomllib.loads(PROJECT.read_text())["project"]
-    wanted = "\n".join(requirements([]) + requirements(list(project["optional-dependencies"])))
+    wanted = "\n".join(build_tools() + requirements(list(project["optional-dependencies"])))
     subprocess.run([*PIP_INSTALL, "--quiet", "--upgrade", "uv"], check=True)
     command = [sys.executable, "-m", "uv", "pip", "compile", "-", "--universal", "--no-header", "--no-annotate"]
     command += ["--python-version", project["requires-python"].removeprefix(">=")]
-    pins = subprocess.check_output(command, input=CYTHON_BOUND.sub(r"\1", wanted), text=True)
-    (cython,) = re.findall(r"^cython==(\S+)", pins, re.MULTILINE)
+    pins = subprocess.check_output(command, input=wanted.replace("==", ">="), text=True)
     CONSTRAINTS.write_text(HEADER + pins)
+    versions = dict(re.findall(r"^(\S+)==(\S+)", pins, re.MULTILINE))
     for file in (PROJECT, Path("Dockerfile")):
-        file.write_text(CYTHON_BOUND.sub(rf"\1,<={cython}", file.read_text()))
+        file.write_text(with_bounds(file.read_text(), versions))
+
+
+def with_bounds(text: str, versions: dict[str, str]) -> str:
+    """Replaces the lower bound or the pin of each of these packages by its version."""
+    return BOUND.sub(
+        lambda found: found[0].removesuffix(found["version"]) + versions.get(found["name"], found["version"]), text
+    )
 
 
 if __name__ == "__main__":
     match sys.argv[1:]:
+        case ["set-up", *extras]:
+            sys.exit(set_up(extras))
         case ["install", *extras]:
             sys.exit(install(requirements(extras)))
         case ["renew"]:

@@ -32,7 +32,7 @@ import pytest
 
 import kstore
 from benchmarks.library.peers import ENGINES, BareWrite, Engine, keys_of
-from benchmarks.runner import Result
+
 
 ROUNDS = 15
 APPENDS = 10_000
