@@ -3,11 +3,13 @@
 import json
 import os
 import subprocess
+import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-OLDEST = (3, 11)
+OLDEST = (3, 14)
+OLDEST_NAME = f"{OLDEST[0]}.{OLDEST[1]}"
 
 QUESTION = """
 import json, os, sys, sysconfig
@@ -33,7 +35,7 @@ class Interpreter:
 
     @property
     def tag(self) -> str:
-        """As in the names of wheels: cp312."""
+        """As in the names of wheels: cp314."""
         return f"cp{self.version[0]}{self.version[1]}"
 
 
@@ -53,19 +55,20 @@ def inspect(path: Path) -> Interpreter:
     if answer["implementation"] != "cpython" or answer["is_free_threaded"] or not answer["is_release"]:
         raise UnusableError("not a release of CPython with the GIL")
     if version < OLDEST:
-        raise UnusableError("older than Python 3.11")
+        raise UnusableError(f"older than Python {OLDEST_NAME}")
     if answer["header"] is None:
         raise UnusableError("has no Python.h (Debian: apt-get install python3-dev)")
     return Interpreter(path, version)
 
 
 def candidates() -> Iterator[Path]:
-    """Commands named python3.N in PATH, and the interpreters that pyenv and uv installed."""
+    """Commands named python3.N in PATH, those that pyenv and uv installed, and those next to the running Python."""
     home = Path.home()
     directories = [Path(entry) for entry in os.environ.get("PATH", "").split(os.pathsep) if entry]
     directories += sorted(Path(os.environ.get("PYENV_ROOT") or home / ".pyenv").glob("versions/*/bin"), reverse=True)
     uv = Path(os.environ.get("UV_PYTHON_INSTALL_DIR") or home / ".local/share/uv/python")
     directories += sorted(uv.glob("*/bin"), reverse=True)
+    directories.append(Path(sys.executable).parent)
     for directory in directories:
         yield from sorted(path for path in directory.glob("python3.*") if path.suffix[1:].isdigit())
 

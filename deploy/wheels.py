@@ -1,6 +1,6 @@
 """Builds wheels of kstore in `dist`, for each CPython of this machine and for x86-64 and arm64.
 
-    python3 -m deploy.wheels [--python 3.12] [--python /opt/python/bin/python3] [--architecture x86_64]
+    python3 -m deploy.wheels [--python 3.14] [--python /opt/python/bin/python3] [--architecture x86_64]
 
 The machine's own compiler builds for its own architecture. `zig cc` (package ziglang) builds for the other one, because
 it contains glibc for every architecture. auditwheel finds the oldest glibc that a wheel works with, and names the wheel
@@ -21,7 +21,7 @@ import tomllib
 from collections.abc import Sequence
 from pathlib import Path
 
-from deploy.interpreters import Interpreter, UnusableError, find_interpreters, inspect
+from deploy.interpreters import OLDEST_NAME, Interpreter, UnusableError, find_interpreters, inspect
 from deploy.target import ARCHITECTURES, GLIBC, Target
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -162,15 +162,19 @@ def choose_interpreters(wanted: Sequence[str]) -> list[Interpreter]:
         by_name = {interpreter.name: interpreter for interpreter in found}
         found = [by_name.get(word) or inspect_wanted(word) for word in wanted]
     if not found:
-        raise BuildError("no CPython from 3.11 with headers: apt-get install python3-dev")
+        raise BuildError(f"found no CPython {OLDEST_NAME} or newer with headers: name one with --python")
     return found
 
 
-def parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="deploy.wheels", description="Builds wheels of kstore in `dist`.")
+def make_parser(program: str, description: str) -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(prog=program, description=description)
     parser.add_argument("--python", action="append", default=[], metavar="VERSION|PATH", help="not all that are found")
     parser.add_argument("--architecture", action="append", choices=ARCHITECTURES, help="not all")
-    return parser.parse_args(arguments)
+    return parser
+
+
+def parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
+    return make_parser("deploy.wheels", "Builds wheels of kstore in `dist`.").parse_args(arguments)
 
 
 def build(options: argparse.Namespace) -> list[Path]:

@@ -14,13 +14,12 @@ concurrency:
 
 jobs:
   linux:
-    # The Python of .python-version runs all checks. The oldest and the newest supported one run `make test`.
+    # The Python of .python-version runs all checks. The newest supported one runs `make test`.
     strategy:
       fail-fast: false
       matrix:
         include:
           - {python: "3.14", command: .ci/run}
-          - {python: "3.11", command: make test}
           - {python: "3.15", command: make test}
     runs-on: ubuntu-latest
     timeout-minutes: 90

@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
+        python: ["3.14", "3.15"]
     runs-on: ubuntu-latest
     timeout-minutes: 60
     # It has a compiler for C23, and the oldest glibc that the wheels promise to work with.
@@ -33,7 +33,7 @@ jobs:
           cd "$RUNNER_TEMP"
           python3 -c 'import kstore; log = kstore.Log.open("events"); assert log[log.append("a")].value == b"a"'
       - run: cp build/wheels/sdist/*.tar.gz dist
-        if: matrix.python == '3.11'
+        if: matrix.python == '3.14'
       - uses: actions/upload-artifact@v4
         with:
           name: dist-${{ matrix.python }}

@@ -1,8 +1,10 @@
-"""Debian's Python of another architecture under qemu. Both are unpacked in the cache; the host installs nothing."""
+"""Programs of another architecture under qemu, with Debian's libraries. The host installs nothing."""
 
+import shlex
 import tempfile
 from pathlib import Path
 
+from deploy.conda import PLATFORMS
 from deploy.lab.host import CACHE, lock, run
 from deploy.lab.images import RELEASES, Release, prepare_apt
 
@@ -23,10 +25,29 @@ def unpack(release: Release, architecture: str, *packages: str) -> Path:
     return directory / "root"
 
 
-def emulated_python(release: Release, architecture: str, host_architecture: str) -> list[str]:
-    qemu = unpack(RELEASES["12"], host_architecture, "qemu-user-static") / f"usr/bin/qemu-{architecture}-static"
-    root = unpack(release, architecture, "python3", "libstdc++6")
+def emulator(architecture: str, host_architecture: str) -> list[str]:
+    """Returns the words before a program of this architecture that run it."""
+    release = RELEASES["12"]
+    qemu = unpack(release, host_architecture, "qemu-user-static") / f"usr/bin/qemu-{architecture}-static"
+    root = unpack(release, architecture, "libstdc++6")
     # The loader is named, because Debian's links to it lead out of this directory.
     libraries = [root / each / f"{architecture}-linux-gnu" for each in ("lib", "usr/lib")]
     loader = next(path for each in libraries for path in each.glob("ld-linux*"))
-    return [str(qemu), str(loader), "--library-path", ":".join(map(str, libraries)), f"{root}/usr/bin/python3"]
+    return [str(qemu), str(loader), "--library-path", ":".join(map(str, libraries))]
+
+
+def emulated_python(bundle: Path, prefix: Path, architecture: str, host_architecture: str) -> list[str]:
+    """Installs the Python of a bundle, and returns the command that runs it.
+
+    The host's micromamba installs it. That of the bundle starts itself again, which would need binfmt_misc.
+    """
+    options = ("--yes", "--offline", "--no-rc", "--no-env", "--platform", PLATFORMS[architecture])
+    directories = ("--root-prefix", f"{prefix}.root", "--prefix", prefix)
+    packages = sorted(bundle.glob("python/packages/*"))
+    run("env", f"HOME={prefix}.root", "micromamba", "create", *options, *directories, *packages)
+    # The script becomes sys.executable, so that child processes are emulated too.
+    script = prefix / "bin/emulated-python"
+    words = [*emulator(architecture, host_architecture), "--argv0", str(script), str(prefix / "bin/python3")]
+    script.write_text(f'#!/bin/sh\nexec {shlex.join(words)} "$@"\n')
+    script.chmod(0o755)
+    return [str(script)]

@@ -17,10 +17,10 @@ def test_licence_is_read_from_any_of_its_fields(tmp_path, fields):
 
 
 def test_failed_bundle_does_not_stop_the_others(monkeypatch, capsys):
-    def fail(wheel):
+    def fail(wheel, with_python):
         raise BuildError(wheel)
 
     monkeypatch.setattr(bundle, "build", lambda _: ["first", "second"])
     monkeypatch.setattr(bundle, "bundle", fail)
-    assert bundle.main([]) == 1
+    assert bundle.main(["--without-python"]) == 1
     assert capsys.readouterr().err == "bundle: first\nbundle: second\n"

@@ -27,14 +27,14 @@ def test_setup_names_linux_and_the_image_before_anything_else_fails(platform: st
 
 
 def test_no_module_needs_a_newer_glibc_than_the_wheels_name() -> None:
-    modules = ROOT.glob("kstore/_native/**/*.so")
+    modules = ROOT.glob("kstore/**/*.so")
     needs = {int(minor) for module in modules for minor in re.findall(rb"GLIBC_2\.(\d+)", module.read_bytes())}
     assert max(needs) <= int(GLIBC.removeprefix("2."))
 
 
 def test_wheel_for_a_newer_glibc_fails_the_build(tmp_path: Path) -> None:
-    check_glibc(tmp_path / "kstore-1-cp311-cp311-manylinux_2_26_x86_64.manylinux_2_28_x86_64.whl")
-    (wheel := tmp_path / "kstore-1-cp311-cp311-manylinux_2_34_x86_64.whl").touch()
+    check_glibc(tmp_path / "kstore-1-cp314-cp314-manylinux_2_26_x86_64.manylinux_2_28_x86_64.whl")
+    (wheel := tmp_path / "kstore-1-cp314-cp314-manylinux_2_34_x86_64.whl").touch()
     with pytest.raises(BuildError, match=r"needs glibc 2\.34"):
         check_glibc(wheel)
     assert not wheel.exists()

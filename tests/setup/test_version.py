@@ -66,7 +66,7 @@ def test_only_the_unchanged_commit_of_a_release_has_its_version(clone: Path) -> 
 
 def test_playbooks_list_bundles_in_the_order_of_pip(tmp_path: Path) -> None:
     versions = ["0.1.1.dev20261224180500+g1a", "0.2.0", "0.2.0.post20261228180500+gff", "0.2.0.post20270101000000+g00"]
-    names = [f"kstore-{each}-cp311-x86_64" for each in sorted([*versions, "0.2.1", "0.10.0"], key=Version)]
+    names = [f"kstore-{each}-cp314-x86_64" for each in sorted([*versions, "0.2.1", "0.10.0"], key=Version)]
     for name in names:
         (tmp_path / name).mkdir()
     assert subprocess.check_output(["ls", "-v", tmp_path], text=True).split() == names

@@ -3,6 +3,7 @@
 The build takes minutes, unless `dist` already has the wheels of this version.
 """
 
+import json
 import os
 import platform
 import re
@@ -11,18 +12,17 @@ import subprocess
 import sys
 import sysconfig
 import zipfile
-from collections.abc import Sequence
 from importlib.metadata import distributions
 from pathlib import Path
 
 import pytest
 
 from deploy.bundle import bundle
-from deploy.lab.lab import choose_releases
 from deploy.target import ARCHITECTURES
 from deploy.wheels import build, parse_arguments
 from tests.docs.test_readme import blocks, commands
 from tests.judge.kstore import KstoreServer
+from tests.lab.fast_tls import SCRIPT, check_openssl
 from tests.setup.emulation import emulated_python
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
@@ -90,23 +90,25 @@ def test_wheel_installs_without_a_compiler(wheels: dict[str, Path], empty_enviro
     check_broker(empty_environment, tmp_path / "data", version_of(wheel))
 
 
-def test_bundle_installs_without_a_network(wheels: dict[str, Path], empty_environment: Path, tmp_path: Path) -> None:
+def test_bundle_installs_with_its_python_without_a_network(wheels: dict[str, Path], tmp_path: Path) -> None:
     wheel = wheels[platform.machine()]
     directory = bundle(wheel)
-    (command,) = re.findall(r"bin/(pip install .*)", (directory / "INSTALL.txt").read_text())
-    words: Sequence[str] = command.replace("'", "").replace(" . ", f" {directory} ").split()
-    run(empty_environment, *words)
-    check_broker(empty_environment, tmp_path / "data", version_of(wheel))
+    script = "\n".join(re.findall(r"^    (.+)", (directory / "INSTALL.txt").read_text(), re.MULTILINE))
+    variables = {"PATH": "/usr/bin:/bin", "CC": "no-compiler"}
+    subprocess.run(["sh", "-ec", script.replace("/opt/", f"{tmp_path}/")], cwd=directory, env=variables, check=True)
+    check_broker(tmp_path / "kstore", tmp_path / "data", version_of(wheel))
+    check_openssl(run(tmp_path / "kstore", "python", "-I", "-", text=SCRIPT))
 
 
-def test_bundle_of_the_other_architecture_runs_under_qemu(tmp_path: Path) -> None:
+def test_bundle_of_the_other_architecture_runs_under_qemu(wheels: dict[str, Path], tmp_path: Path) -> None:
     (other,) = set(ARCHITECTURES) - {platform.machine()}
-    release = choose_releases()[0]
-    python = emulated_python(release, other, platform.machine())
-    (wheel,) = build(parse_arguments(["--python", release.python, "--architecture", other]))
+    wheel = wheels[other]
+    directory = bundle(wheel)
+    assert MACHINES[other] in subprocess.check_output(["readelf", "-h", directory / "python/micromamba"], text=True)
+    python = emulated_python(directory, tmp_path / "python", other, platform.machine())
     environment = tmp_path / "environment"
     # pip of this machine would refuse the wheels, and they need nothing but unpacking.
-    for each in bundle(wheel).glob("*.whl"):
+    for each in directory.glob("*.whl"):
         with zipfile.ZipFile(each) as opened:
             opened.extractall(environment)
     (environment / "bin").mkdir()
@@ -118,6 +120,7 @@ def test_bundle_of_the_other_architecture_runs_under_qemu(tmp_path: Path) -> Non
         script.chmod(0o755)
     check_broker(environment, tmp_path / "data", version_of(wheel))
     check_readme(environment, python, tmp_path)
+    assert json.loads(subprocess.check_output([*python, "-S", "-c", SCRIPT], cwd=environment))["has_direct_calls"]
 
 
 def check_readme(environment: Path, python: list[str], directory: Path) -> None:
@@ -139,7 +142,7 @@ def check_readme(environment: Path, python: list[str], directory: Path) -> None:
 def test_modules_need_only_the_c_library(wheels: dict[str, Path], architecture: str, tmp_path: Path) -> None:
     with zipfile.ZipFile(wheels[architecture]) as opened:
         opened.extractall(tmp_path)
-    modules = list(tmp_path.glob("kstore/_native/**/*.so"))
+    modules = list(tmp_path.glob("kstore/**/*.so"))
     suffix = sysconfig.get_config_var("EXT_SUFFIX").replace(platform.machine(), architecture)
     assert {module.name.partition(".")[2] for module in modules} - {"abi3.so"} == {suffix[1:]}
     for module in modules:
