@@ -1,6 +1,7 @@
 # docs/cluster/ansible.md describes these variables.
 kstore_bundles: "{{ playbook_dir }}/../../dist"
 kstore_version: ""
+kstore_python: ""
 kstore_log_dirs: [/data/kafka-logs]
 kstore_properties: {}
 kstore_durable: true

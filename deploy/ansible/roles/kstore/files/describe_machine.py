@@ -19,15 +19,19 @@ def unescape(value: bytes) -> str:
 
 
 current = Path("/opt/kstore/current")
+release = current.readlink().name if current.is_symlink() else ""
+releases = [marker.parent for marker in Path("/opt/kstore/releases").glob("kstore-*-*-*/installed")]
 wanted = [Path(each) for each in sys.argv[1:]]
 configuration = Path("/etc/kstore/server.properties")
 configured = [Path(each) for each in read_property(configuration, "log.dirs")]
 used = [each for each in wanted if each in configured] or wanted
 description = {
-    "python": f"3.{sys.version_info.minor}",
-    "platform": f"cp3{sys.version_info.minor}-{platform.machine()}",
-    "version": current.readlink().name.split("-")[1] if current.is_symlink() else "",
-    "releases": [marker.parent.name for marker in Path("/opt/kstore/releases").glob("*/installed")],
+    "architecture": platform.machine(),
+    "system_tag": f"cp3{sys.version_info.minor}",
+    "release": release,
+    "version": release.split("-")[1] if release else "",
+    "releases": [each.name for each in releases],
+    "releases_with_python": [each.name for each in releases if (each / "python").exists()],
     "ids_on_disk": [
         int(found)
         for each in wanted

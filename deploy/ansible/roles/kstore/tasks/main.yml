@@ -4,8 +4,8 @@
   ansible.builtin.include_role:
     name: machine
   vars:
-    # systemd-run needs dbus to wait for the check of the configuration.
-    machine_packages: [dbus, python3-venv]
+    # systemd-run needs dbus to wait for the check of the configuration. The broker trusts the machine's authorities.
+    machine_packages: "{{ ['ca-certificates', 'dbus'] + (['python3-venv'] if kstore_choice.python == '/usr/bin/python3' else []) }}"
 
 - name: Create the user
   ansible.builtin.user:

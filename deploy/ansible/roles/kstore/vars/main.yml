@@ -1,5 +1,4 @@
-kstore_release: /opt/kstore/releases/{{ kstore_bundle_name }}
-kstore_bundle_name: kstore-{{ kstore_chosen_version }}-{{ kstore_machine.platform }}
+kstore_release: /opt/kstore/releases/{{ kstore_choice.name }}
 kstore_bootstrap: "{{ broker_addresses | product([':9092']) | map('join') | join(',') }}"
 
 # The playbooks rely on these keys, so kstore_properties cannot change them.
