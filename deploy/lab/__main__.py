@@ -4,7 +4,7 @@ import argparse
 import subprocess
 import sys
 
-from deploy.lab.bundles import current_bundles
+from deploy.lab.bundles import current_bundle
 from deploy.lab.host import LabError, check_host, check_root, say
 from deploy.lab.lab import ADDRESSES, SEVEN, Lab, remove_lab
 from deploy.wheels import BuildError
@@ -24,9 +24,9 @@ def parse_arguments() -> argparse.Namespace:
 
 
 def build_cluster(lab: Lab) -> None:
-    bundles = current_bundles(lab.pythons)
+    bundle = current_bundle()
     lab.start(*SEVEN)
-    lab.prepare_ansible(bundles)
+    lab.prepare_ansible(bundle)
     if subprocess.run(lab.playbook_command("site.yml"), stdin=subprocess.DEVNULL).returncode:
         raise LabError("site.yml failed. The machines still run, and `make lab` continues")
     say("the cluster runs. Try: python3 -m deploy.lab ssh kafka1 kstore cluster status")

@@ -5,8 +5,9 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from deploy import bundle, wheels
-from deploy.lab.host import CACHE, ROOT, lock, run, say
+from deploy import bundle, conda, wheels
+from deploy.interpreters import OLDEST_NAME, Interpreter
+from deploy.lab.host import CACHE, ROOT, LabError, lock, run, say
 from deploy.target import Target
 
 PACKAGED = ("kstore", "src", "build_support", "setup.py", "pyproject.toml")  # as in setup.py
@@ -29,27 +30,37 @@ def has_current_source(version: str) -> bool:
     return subprocess.run(compare, cwd=ROOT, capture_output=True).returncode == 0
 
 
-def current_bundles(pythons: list[str]) -> list[Path]:
-    """One bundle for each Python, all of the same version."""
-    built = [{version_of(each): each for each in wheels.DIST.glob(name_pattern(python))} for python in pythons]
-    for version in sorted(built[0], reverse=True):
-        if all(version in each for each in built) and has_current_source(version):
-            return [each[version] for each in built]
-    arguments = [f"--architecture={platform.machine()}", *(f"--python={python}" for python in pythons)]
-    return [bundle.bundle(wheel) for wheel in wheels.build(wheels.parse_arguments(arguments))]
+def current_bundle() -> Path:
+    """Returns the bundle of the source directory, with its Python. It is built unless `dist` has it."""
+    for built in sorted(wheels.DIST.glob(name_pattern(OLDEST_NAME)), reverse=True):
+        if (built / "python").exists() and has_current_source(version_of(built)):
+            return built
+    if not conda.has_micromamba():
+        raise LabError(conda.NO_MICROMAMBA)
+    (wheel,) = wheels.build(wheels.parse_arguments([f"--architecture={platform.machine()}", f"--python={OLDEST_NAME}"]))
+    return bundle.bundle(wheel)
 
 
 def earlier_bundle(commit: str, python: str) -> Path:
-    """Built with the present tools, because the commit may have none. It stays in the cache."""
+    """Returns a bundle of the commit for the Python of a Debian release. It is built once, and stays in the cache."""
     directory = CACHE / f"kstore-{commit}"
     with lock(directory):
         return next(directory.glob(name_pattern(python)), None) or build_commit(commit, python, directory)
 
 
+def install_interpreter(python: str) -> Interpreter:
+    """Installs conda-forge's build of this version in `build`. A wheel that it builds also works with Debian's."""
+    prefix = conda.DIRECTORY / f"python{python}"
+    shutil.rmtree(prefix, ignore_errors=True)
+    conda.create(prefix, python, platform.machine())
+    major, minor = map(int, python.split("."))
+    return Interpreter(prefix / f"bin/python{python}", (major, minor))
+
+
 def build_commit(commit: str, python: str, directory: Path) -> Path:
     say(f"building commit {commit} for Python {python}")
     target = Target(platform.machine())
-    (interpreter,) = wheels.choose_interpreters([python])
+    interpreter = install_interpreter(python)
     wheels.prepare_tools([target])
     builder = wheels.python_of(wheels.prepare_python(interpreter))
     run("git", "archive", "--prefix=source/", "--output", directory / "source.tar", commit)

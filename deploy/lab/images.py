@@ -22,7 +22,7 @@ AVAILABLE = "ansible-core,default-jre-headless,libzookeeper-java,prometheus,prom
 class Release:
     number: str
     codename: str
-    python: str
+    python: str  # The playbooks run their scripts with it, and kstore 0.9 too.
 
     @property
     def directory(self) -> Path:

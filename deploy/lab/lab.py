@@ -5,7 +5,6 @@ import shutil
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from deploy.interpreters import find_interpreters
 from deploy.lab import images, namespaces
 from deploy.lab.cgroups import Cgroup
 from deploy.lab.host import ROOT, STATE, LabError, run, say, write
@@ -32,28 +31,23 @@ RELEASES_FILE = STATE / "debian"
 
 
 def choose_releases() -> list[Release]:
-    """Those of the existing lab, or of DEBIAN=12,13, or all whose Python the host has, because it builds the wheels."""
+    """Returns the Debian releases of the existing lab, or those of the variable DEBIAN, or both."""
     wanted = os.environ.get("DEBIAN")
     if RELEASES_FILE.exists():
         existing = RELEASES_FILE.read_text()
         if wanted and wanted != existing:
             raise LabError(f"a lab with DEBIAN={existing} exists: make lab-down")
         wanted = existing
-    if wanted:
-        if wanted not in ("12", "13", "12,13", "13,12"):
-            raise LabError(f"DEBIAN={wanted}: give 12, 13, or both with a comma")
-        return [RELEASES[number] for number in wanted.split(",")]
-    interpreters, _ = find_interpreters()
-    possible = [each for each in RELEASES.values() if any(found.name == each.python for found in interpreters)]
-    if not possible:
-        raise LabError("the host needs CPython 3.11 (for Debian 12) or 3.13 (for Debian 13), with headers")
-    return possible
+    if not wanted:
+        return list(RELEASES.values())
+    if wanted not in ("12", "13", "12,13", "13,12"):
+        raise LabError(f"DEBIAN={wanted}: give 12, 13, or both with a comma")
+    return [RELEASES[number] for number in wanted.split(",")]
 
 
 class Lab:
     def __init__(self) -> None:
         self.releases = choose_releases()
-        self.pythons = [release.python for release in self.releases]
 
     def __getitem__(self, name: str) -> Machine:
         """With two releases, zookeeper3 and kafka3 have the second one."""
@@ -75,7 +69,7 @@ class Lab:
         with ThreadPoolExecutor() as pool:
             list(pool.map(lambda name: self[name].start(), names))
 
-    def prepare_ansible(self, bundles: list[Path]) -> None:
+    def prepare_ansible(self, *bundles: Path) -> None:
         """Does the steps of an operator before the first playbook."""
         machine = self["ansible"]
         if not machine.succeeds("test -e .ssh/id_ed25519"):

@@ -10,11 +10,13 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
+from deploy.interpreters import OLDEST_NAME
 from deploy.lab import namespaces
 from deploy.lab.host import STATE, LabError, run, wait_until
 from deploy.lab.lab import BOOTSTRAP, PLAYBOOKS, Lab
 from tests.judge import home
 from tests.judge.java import compiled_tool_server
+from tests.lab.fast_tls import SCRIPT, SLOW_TLS_WARNING, check_openssl
 
 KAFKA = "3.9.1"
 JAVA = (
@@ -63,9 +65,9 @@ class Cluster(Lab):
     def prepare_client(self, bundle: Path) -> None:
         client = self["client"]
         self.install_java("client")
-        client.install("python3-venv")
         client.upload(bundle, ".")
-        client.run(f"python3 -m venv venv && venv/bin/pip install --no-index --find-links {bundle.name} 'kstore[cli]'")
+        client.run(f"sh {bundle.name}/python/install python && python/bin/python3 -m venv venv")
+        client.run(f"venv/bin/pip install --no-index --find-links {bundle.name} 'kstore[cli]'")
 
     def play(self, arguments: str, *, fails: bool = False) -> str:
         """Returns the output with single spaces, because Ansible wraps lines."""
@@ -119,6 +121,20 @@ class Cluster(Lab):
     def running_version(self, name: str) -> str:
         metrics = self.get(f"http://{self[name].address}:9308/metrics")
         return re.search(r'kafka_server_app_info\{.*version="(.+?)"', metrics)[1]
+
+    def running_python(self, name: str) -> str:
+        """Returns the path of the interpreter that runs the broker, without symbolic links."""
+        return self[name].run("sudo readlink /proc/$(systemctl show -P MainPID kstore)/exe").strip()
+
+    def check_bundled_python(self, name: str) -> None:
+        """Fails unless the broker runs on the Python of its release, and can use the fast path of TLS."""
+        release = self[name].run("readlink /opt/kstore/current").strip()
+        assert self.running_python(name) == f"{release}/python/bin/python{OLDEST_NAME}"
+        check_openssl(self[name].run(f"sudo -u kstore {release}/bin/python -I - 2>&1 <<'END'\n{SCRIPT}END"))
+        assert SLOW_TLS_WARNING not in self[name].run("sudo journalctl --unit kstore")
+        # The service cannot write bytecode, so it would compile these modules at each startup.
+        imports = self[name].run(f"sudo -u kstore {release}/bin/python -I -v -c 'import kstore.server.app' 2>&1")
+        assert "could not create" not in imports
 
     def query(self, expression: str) -> list[dict[str, Any]]:
         url = f"http://{self['ansible'].address}:9090/api/v1/query?{urlencode({'query': expression})}"

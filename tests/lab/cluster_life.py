@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from deploy.lab.bundles import current_bundles, earlier_bundle, version_of
+from deploy.lab.bundles import current_bundle, earlier_bundle, version_of
 from deploy.lab.cgroups import TOP, memory_top
 from deploy.lab.host import ROOT, STATE, check_host, run, wait_until
 from deploy.lab.lab import BOOTSTRAP, BROKERS, PLAYBOOKS, SEVEN, ZOOKEEPERS
@@ -24,7 +24,7 @@ from tests.lab.cluster import JAVA, Cluster
 
 pytestmark = pytest.mark.timeout(1800)
 
-# The last release.
+# The last release. It runs on Debian's Python.
 OLD_COMMIT, OLD_VERSION = "8d1d89d8", "0.9.0"
 UPGRADE_SEGMENTS = "kafka-logs/upgrade-*[0-9]/*.log"  # not those of moved replicas, which end with -delete
 MONITORING = ROOT / "deploy/monitoring"
@@ -32,24 +32,24 @@ RULES = yaml.safe_load((MONITORING / "alerts.yml").read_text())["groups"][0]["ru
 
 
 @pytest.fixture(scope="module")
-def bundles() -> list[Path]:
+def bundle() -> Path:
     check_host()
-    return current_bundles(Cluster().pythons)
+    return current_bundle()
 
 
 @pytest.fixture(scope="module")
-def lab(bundles: list[Path]) -> Cluster:
+def lab(bundle: Path) -> Cluster:
     lab = Cluster()
     if os.environ.get("CONTINUE"):
-        lab.prepare_ansible(bundles)  # the playbooks may have been corrected
+        lab.prepare_ansible(bundle)  # the playbooks may have been corrected
         return lab
     if STATE.exists():
         pytest.fail("a lab exists, and these tests need empty machines: make lab-down", pytrace=False)
-    old = [earlier_bundle(OLD_COMMIT, python) for python in lab.pythons]
+    old = [earlier_bundle(OLD_COMMIT, release.python) for release in lab.releases]
     lab.start(*SEVEN, "client")
     with ThreadPoolExecutor() as pool:
-        client = pool.submit(lab.prepare_client, bundles[0])
-        lab.prepare_ansible(old + bundles)
+        client = pool.submit(lab.prepare_client, bundle)
+        lab.prepare_ansible(*old, bundle)
         client.result()
     return lab
 
@@ -95,7 +95,18 @@ def test_bad_machines_are_named_with_the_cause(lab: Cluster) -> None:
 
 def test_missing_bundle_is_named(lab: Cluster) -> None:
     output = lab.play("site.yml -e kstore_bundles=/srv", fails=True)
-    assert f"kafka3: the machine has Python {lab['kafka3'].release.python}, and /srv has no bundle" in output
+    assert re.search(r"kafka3: /srv has no bundle kstore-\*-\*-\w+ that brings a Python", output)
+    assert count_changes(output) == 0
+
+
+def test_unusable_python_of_the_inventory_is_named(lab: Cluster) -> None:
+    paths = {"kafka1": "/usr/bin/python3", "kafka2": "/opt/missing/python3", "kafka3": "python3"}
+    script = "; ".join(f"s|{name}: {{|&kstore_python: {path}, |" for name, path in paths.items())
+    lab["ansible"].run(f"sed '{script}' {PLAYBOOKS}/inventory.yml > other.yml")
+    output = lab.play("site.yml -i ~/other.yml", fails=True)
+    assert re.search(r"kafka1: kstore_python /usr/bin/python3 is Python 3\.1[13]\.\d+, but 3.14 or newer", output)
+    assert "kafka2: kstore_python /opt/missing/python3 does not start" in output
+    assert "kafka3: kstore_python must be an absolute path" in output
     assert count_changes(output) == 0
 
 
@@ -112,6 +123,7 @@ def test_site_continues_after_interruptions(lab: Cluster) -> None:
         assert lab[name].run("sudo stat -c %U /data/kafka-logs/meta.properties") == "kstore\n"
         assert lab[name].run("cat /proc/sys/net/ipv4/tcp_slow_start_after_idle") == "0\n"
         assert not lab[name].succeeds("command -v cc || command -v gcc")
+        assert lab.running_python(name) == f"/usr/bin/python{lab[name].release.python}"
 
 
 def test_second_site_changes_nothing_although_a_newer_bundle_exists(lab: Cluster) -> None:
@@ -137,13 +149,28 @@ def test_upgrade_stops_at_the_first_failure_and_can_go_back(lab: Cluster) -> Non
     assert {lab.running_version(name) for name in BROKERS} == {OLD_VERSION}
 
 
-def test_upgrade_under_load(lab: Cluster, bundles: list[Path]) -> None:
+def test_upgrade_under_load(lab: Cluster, bundle: Path) -> None:
     controller = f"kafka{lab.status()['controller']}"
     with lab.load("upgrade") as load:
         output = lab.play("upgrade.yml")
     assert re.findall(r"Start kstore\] \*+ changed: \[(\w+)", output)[2:] == [controller]
-    assert {lab.running_version(name) for name in BROKERS} == {version_of(bundles[0])}
+    assert {lab.running_version(name) for name in BROKERS} == {version_of(bundle)}
+    for name in BROKERS:
+        lab.check_bundled_python(name)
     assert load.result["ack_gap_s"] <= 1
+
+
+def test_broker_changes_to_the_python_of_the_inventory_and_back(lab: Cluster, bundle: Path) -> None:
+    lab["kafka1"].upload(bundle, ".")
+    lab["kafka1"].run(f"sudo rm -rf /opt/own && sudo sh {bundle.name}/python/install /opt/own")
+    site = "site.yml --limit kafka1"
+    with lab.load("own-python"):
+        lab.play(f"{site} -e kstore_python=/opt/own/bin/python3")
+        assert lab.running_python("kafka1").startswith("/opt/own/bin/")
+        assert not lab["kafka1"].succeeds("test -e /opt/kstore/current/python")
+        assert count_changes(lab.play(f"{site} -e kstore_python=/opt/own/bin/python3")) == 0
+        lab.play(site)
+    lab.check_bundled_python("kafka1")
 
 
 def test_java_programs_send_and_consume_in_three_ways(lab: Cluster) -> None:

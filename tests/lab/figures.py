@@ -14,7 +14,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from deploy.lab.bundles import current_bundles
+from deploy.lab.bundles import current_bundle
 from deploy.lab.cgroups import Cgroup
 from deploy.lab.host import ROOT, STATE, check_host, say, wait_until
 from deploy.lab.lab import BOOTSTRAP, BROKERS, SEVEN, remove_lab
@@ -82,10 +82,10 @@ def cpu_seconds_outside() -> float:
 
 def build() -> Cluster:
     lab = Cluster()
-    bundles = current_bundles(lab.pythons)
+    bundle = current_bundle()
     lab.start(*MACHINES)
-    lab.prepare_ansible(bundles)
-    lab.prepare_client(bundles[0])
+    lab.prepare_ansible(bundle)
+    lab.prepare_client(bundle)
     lab.play(SITE)
     return lab
 

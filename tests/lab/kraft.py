@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from deploy.lab.bundles import current_bundles, version_of
+from deploy.lab.bundles import current_bundle, version_of
 from deploy.lab.host import STATE, check_host
 from deploy.lab.lab import BROKERS, SEVEN, ZOOKEEPERS
 from tests.judge import home
@@ -30,27 +30,26 @@ only_open = pytest.mark.skipif(IS_SECURED, reason="the load has no login")
 
 
 @pytest.fixture(scope="module")
-def bundles() -> list[Path]:
+def bundle() -> Path:
     check_host()
-    return current_bundles(Cluster().pythons)
+    return current_bundle()
 
 
 @pytest.fixture(scope="module")
-def lab(bundles: list[Path]) -> Cluster:
+def lab(bundle: Path) -> Cluster:
     lab = Cluster()
     if os.environ.get("CONTINUE"):
-        lab.prepare_ansible(bundles)
+        lab.prepare_ansible(bundle)
         return lab
     if STATE.exists():
         pytest.fail("a lab exists, and these tests need empty machines: make lab-down", pytrace=False)
     lab.start(*SEVEN, "client")
     with ThreadPoolExecutor() as pool:
-        client = pool.submit(lab.prepare_client, bundles[0])
-        lab.prepare_ansible(bundles)
+        client = pool.submit(lab.prepare_client, bundle)
+        lab.prepare_ansible(bundle)
         client.result()
-    for bundle in bundles:
-        old = bundle.name.replace(version_of(bundle), OLD_VERSION)
-        lab["ansible"].run(f"cp -r kstore/dist/{bundle.name} kstore/dist/{old}")
+    old = bundle.name.replace(version_of(bundle), OLD_VERSION)
+    lab["ansible"].run(f"cp -r kstore/dist/{bundle.name} kstore/dist/{old}")
     lab.uncomment_in_inventory("kstore_kraft")
     lab.set_in_inventory("kstore_secured", str(IS_SECURED).lower())
     return lab
@@ -102,11 +101,11 @@ def test_a_changed_variable_stops_the_run(lab: Cluster) -> None:
 
 
 @only_open
-def test_upgrade_loses_nothing(lab: Cluster, bundles: list[Path]) -> None:
+def test_upgrade_loses_nothing(lab: Cluster, bundle: Path) -> None:
     with lab.load("upgrade"):
         lab.play("upgrade.yml")
     for name in BROKERS:
-        assert version_of(bundles[0]) in lab[name].run("readlink /opt/kstore/current")
+        assert version_of(bundle) in lab[name].run("readlink /opt/kstore/current")
 
 
 @only_open

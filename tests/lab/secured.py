@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from deploy.lab.bundles import current_bundles
+from deploy.lab.bundles import current_bundle
 from deploy.lab.host import ROOT, STATE, check_host, wait_until
 from deploy.lab.lab import ADDRESSES, BOOTSTRAP, BROKERS, PLAYBOOKS, SEVEN, ZOOKEEPERS
 from tests.lab.alerts import promtool_test
@@ -41,7 +41,8 @@ for step in (
 """
 BY_HAND = """
 sudo sh -e <<'END'
-python3 -m venv /opt/kstore
+sh {bundle}/python/install /opt/kstore-python
+/opt/kstore-python/bin/python3 -m venv /opt/kstore
 /opt/kstore/bin/pip install --quiet --no-index --find-links {bundle} 'kstore[cli]'
 PATH=/opt/kstore/bin:$PATH
 mkdir /etc/kstore
@@ -71,9 +72,9 @@ def lab() -> Cluster:
     lab = Cluster()
     if STATE.exists() and not os.environ.get("CONTINUE"):
         pytest.fail("a lab exists, and these tests need empty machines: make lab-down", pytrace=False)
-    bundles = current_bundles(lab.pythons)
+    bundle = current_bundle()
     lab.start(*SEVEN)
-    lab.prepare_ansible(bundles)
+    lab.prepare_ansible(bundle)
     return lab
 
 
@@ -89,6 +90,11 @@ def test_one_variable_builds_the_cluster(lab: Cluster) -> None:
     for name in BROKERS:
         assert "zookeeper.set.acl" not in lab[name].run("sudo journalctl --unit kstore")
         assert not lab[name].succeeds("cat /etc/kstore/keystore.pem || cat /etc/kstore/admin.properties")
+
+
+def test_tls_takes_the_fast_path_under_the_bundled_python(lab: Cluster) -> None:
+    for name in BROKERS:
+        lab.check_bundled_python(name)
 
 
 def test_second_site_changes_nothing(lab: Cluster) -> None:
@@ -167,10 +173,9 @@ def test_prometheus_has_the_metrics_of_the_alerts(lab: Cluster, tmp_path: Path) 
 def test_unit_for_a_set_up_by_hand_reads_a_private_key_and_older_data(lab: Cluster, name: str) -> None:
     """deploy/kstore.service, on an empty machine where an earlier unit with DynamicUser has written records."""
     machine = replace(lab[name], release=lab.releases[0 if name == "client" else -1])
-    bundle = current_bundles(lab.pythons)[lab.releases.index(machine.release)]
+    bundle = current_bundle()
     machine.destroy()
     machine.start()
-    machine.install("python3-venv")
     machine.upload(bundle, ".")
     machine.upload(ROOT / "deploy/kstore.service", ".")
     assert machine.run(BY_HAND.format(bundle=bundle.name)).splitlines()[-1] == "older"
