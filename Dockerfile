@@ -1,6 +1,13 @@
 # kstore with the paths, the user and the variables of the image apache/kafka (docs/broker/container.md).
-# BASE is a Debian 13 or newer with Python 3.11 or newer, in which the user id 1000 is free.
+# BASE is a Debian 13 or newer with Python 3.14 or newer as python3, in which the user id 1000 is free.
 ARG BASE=docker.io/library/python:3.14-slim
+
+# Cython's files lie anywhere in kstore, and it needs an __init__.py to know a directory as a package.
+FROM ${BASE} AS native-source
+COPY kstore /source/kstore
+RUN find /source -type f ! -name '*.pyx' ! -name '*.pxd' ! -name '*.pxi' ! -name '*.h' -delete \
+    && find /source -type d -empty -delete \
+    && find /source/kstore -type d -exec touch {}/__init__.py ';'
 
 FROM ${BASE} AS build
 ENV PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1
@@ -16,8 +23,8 @@ WORKDIR /source
 COPY setup.py ./
 COPY build_support build_support
 COPY src src
-COPY kstore/_native kstore/_native
-RUN touch kstore/__init__.py && /opt/build/bin/python setup.py --quiet build_ext
+COPY --from=native-source /source/kstore kstore
+RUN /opt/build/bin/python setup.py --quiet build_ext
 
 COPY . .
 ARG EXTRAS=cli,console,oauth,s3,sasl,schemas

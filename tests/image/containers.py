@@ -31,15 +31,10 @@ from tests.judge.kafka import ZooKeeper
 from tests.judge.records import values_in, write
 from tests.judge.schemas import orders_in_all_formats, running_registry
 from tests.judge.secured_listeners import Pki, jaas
+from tests.lab.fast_tls import SCRIPT, check_openssl
 
 VOLUME = "/var/lib/kafka/data"
 LOCALHOST = "127.0.0.1:9092"
-HAS_DIRECT_READS = """
-import ssl, sys
-from kstore.security.libssl import addresses_of
-session = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_side=True)
-print(sys.version_info[:2], addresses_of(session) is not None)
-"""
 KAFKAS_CLUSTER_ID = "5L6g3nShT-eMCtK--X86sw"
 
 
@@ -294,7 +289,7 @@ def test_records_of_all_sizes_pass_through_tls(start: Run, pki: Pki, protocol: s
     broker = start(
         f"--volume={pki.broker}:/key.pem:ro", *(f"--env=KAFKA_{key}={each}" for key, each in settings.items())
     )
-    assert broker.shell("python -", HAS_DIRECT_READS) == "(3, 13) True\n"
+    check_openssl(broker.shell("python - 2>&1", SCRIPT))
     client = {"bootstrap.servers": LOCALHOST, "security.protocol": "SSL", "ssl.ca.location": str(pki.trust)}
     values = [os.urandom(size) for size in (*range(1, 2000), *range(16_100, 16_500), *[900_000] * 20)]
     producer = Producer(client | {"enable.idempotence": True, "batch.num.messages": 1})
