@@ -45,7 +45,6 @@ def create(prefix: Path, python: str, architecture: str, *arguments: str) -> lis
         f"micromamba cannot get Python {python} for {architecture} from conda-forge",
         CONDA_OVERRIDE_GLIBC=GLIBC,
         CONDA_PKGS_DIRS=str(DIRECTORY / "pkgs"),
-        MAMBA_REGISTER_ENVS="false",
     )
     answer, _ = json.JSONDecoder().raw_decode(output, output.index("{\n"))  # Warnings may come before and after it.
     return [Package(each["name"], each["version"], each["license"], each["fn"]) for each in answer["actions"]["LINK"]]
