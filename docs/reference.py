@@ -30,7 +30,7 @@ TOPICS = {
         "asyncio": """AsyncLog AsyncReadonlyLog AsyncBatch AsyncCursor AsyncTable AsyncQueue AsyncJob AsyncLogStore
             AsyncReadonlyStore embedded.aio.threads.Opening""",
         "Options": "embedded.options.LogOptions embedded.queues.settings.QueueOptions",
-        TYPES: """embedded.message.Data embedded.message.Headers times.Time times.Duration
+        TYPES: """embedded.message.Data embedded.message.Headers common.times.Time common.times.Duration
             embedded.reading.isolation.Isolation embedded.options.Reader embedded.reading.views.scan.Offsets
             embedded.reading.sending.Sent operations.backups.backup.Path operations.backups.building.OnProgress""",
         "Errors": """KstoreError ClosedError ForkedError ReentrantCallError ConfigError DirectoryInUseError
@@ -111,6 +111,8 @@ def head_of(name: str, item: griffe.Object) -> str:
         # A stub has only the overloads of a method, and no signature that covers all of them.
         overloads = item.parent.overloads.get(item.name) if isinstance(item.parent, griffe.Class) else None
         return " or ".join(f"`{signature(name, each)}`" for each in overloads or [item])
+    if isinstance(item, griffe.TypeAlias):
+        return f"`{name} = {item.value}`"
     assert isinstance(item, griffe.Attribute)
     if item.path in BORROWED:
         return head_of(name, package()[BORROWED[item.path]])

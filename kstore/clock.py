@@ -7,6 +7,8 @@ and waits are measured with the monotonic clock. A log's own delays begin at a w
 The clock of the operating system is in `kstore._native.system_clock`.
 """
 
+from __future__ import annotations  # `inspect.signature` must not evaluate the names that are imported late.
+
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:

@@ -1,5 +1,7 @@
 """A broker in this process, with an event loop in its own thread. Its data is in a directory or in memory."""
 
+from __future__ import annotations  # `inspect.signature` must not evaluate the names that are imported late.
+
 import atexit
 import logging
 import os

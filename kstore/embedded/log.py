@@ -12,6 +12,8 @@ flushes, reads, deletions and `close` must not import others: they may run in a 
 the program has given up its permissions. The imports that remain use `kstore.common.late_imports`.
 """
 
+from __future__ import annotations  # `inspect.signature` must not evaluate the names that are imported late.
+
 import os
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack

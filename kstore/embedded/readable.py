@@ -1,5 +1,7 @@
 """Methods for reading, which all logs have. They get the records from the source that the log contains."""
 
+from __future__ import annotations  # `inspect.signature` must not evaluate the names that are imported late.
+
 import json  # noqa: F401  `Record.json` must find it loaded.
 import os
 import re

@@ -4,6 +4,8 @@ A LogStore is a broker without a network. `kstore-server`, `kstore.Broker` and A
 one at a time.
 """
 
+from __future__ import annotations  # `inspect.signature` must not evaluate the names that are imported late.
+
 import logging
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -4,6 +4,8 @@ With `process=True` the object is a stand-in for one in a child process (see `ch
 therefore imported only by the methods that need it.
 """
 
+from __future__ import annotations  # `inspect.signature` must not evaluate the names that are imported late.
+
 import sys
 from collections.abc import Mapping
 from contextlib import ExitStack, suppress

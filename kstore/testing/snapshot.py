@@ -4,6 +4,8 @@ A broker starts on a restored snapshot as on any directory, so the snapshot has 
 Only producer ids do not go back, because the records of two producers with one id would be taken for duplicates.
 """
 
+from __future__ import annotations  # `inspect.signature` must not evaluate the names that are imported late.
+
 import os
 import shutil
 from typing import TYPE_CHECKING

@@ -1,5 +1,7 @@
 """Creates, fills and reads topics inside the brokers. No request is sent, so no fault and no ACL applies."""
 
+from __future__ import annotations  # `inspect.signature` must not evaluate the names that are imported late.
+
 import contextlib
 import os
 from collections.abc import Iterable, Iterator, Sequence

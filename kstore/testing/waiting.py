@@ -1,5 +1,7 @@
 """Waits in the thread of a test for something that brokers or clients do in other threads."""
 
+from __future__ import annotations  # `inspect.signature` must not evaluate the names that are imported late.
+
 import functools
 from collections.abc import Callable, Coroutine
 

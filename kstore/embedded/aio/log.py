@@ -1,5 +1,7 @@
 """Logs for asyncio. Tasks that append or flush at the same time share one fsync."""
 
+from __future__ import annotations  # `inspect.signature` must not evaluate the names that are imported late.
+
 import asyncio
 import os
 from asyncio.tasks import sleep

@@ -1,5 +1,7 @@
 """Stores for asyncio."""
 
+from __future__ import annotations  # `inspect.signature` must not evaluate the names that are imported late.
+
 import os
 from collections.abc import Iterable, Iterator
 from types import TracebackType

@@ -1,5 +1,7 @@
 """A fault that waits for a request: which requests it matches, what it does to them, and how often it has happened."""
 
+from __future__ import annotations  # `inspect.signature` must not evaluate the names that are imported late.
+
 import threading
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, NamedTuple, TypedDict

@@ -1,5 +1,7 @@
 """A fixed range of records as a stream of Apache Arrow, for data frames and databases."""
 
+from __future__ import annotations  # `inspect.signature` must not evaluate the names that are imported late.
+
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
