@@ -237,11 +237,11 @@ cdef class FetcherCore:
         return [each for each in found if each is not None]
 
     def take(self, int need):
-        """The partitions that have this need, which the caller now meets."""
+        """Returns the partitions that are waiting for this step, and clears their request."""
         return self.partitions_of(self.waiting_for(need, take=True)) if self.needs & need else []
 
     def take_disk_work(self, int need):
-        """Takes and holds the partitions that have this need."""
+        """As `take`, but also leaves these partitions out of the next requests, until their step is done."""
         return self.hold(self.take(need)) if self.needs & need else []
 
     cpdef dict take_unflushed(self):

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from unittest.mock import patch
 
-from kstore.log.storage.disk_space import RESERVE_BYTES, DiskSpace
+from kstore.log.storage.disk_space import MOST_OF_RESERVE, RESERVE_BYTES, DiskSpace
 from tests.sim.disk import Disks
 
 
@@ -28,11 +28,11 @@ def simulated_reserves(disks: Disks) -> Iterator[None]:
         return disks.reserve_bytes - spent[space._path]
 
     @contextmanager
-    def loan(space: DiskSpace, size: int | None = None) -> Iterator[None]:
+    def loan(space: DiskSpace, size: int = MOST_OF_RESERVE) -> Iterator[None]:
         if size == 0 or not space.is_short or space._path in disks.lent:
             yield
             return
-        lent = disks.lent[space._path] = min(size or reserved(space), reserved(space))
+        lent = disks.lent[space._path] = reserved(space) if size == MOST_OF_RESERVE else min(size, reserved(space))
         try:
             yield
         finally:

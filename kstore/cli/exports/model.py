@@ -22,6 +22,8 @@ HISTORY_TOPIC = "__kstore_imports"
 UNSAVED_TOPICS = INTERNAL_TOPICS | {tiered.KAFKAS_TOPIC, HISTORY_TOPIC}
 RECORDS_FILE = re.compile(r"records-[A-Za-z0-9._-]+-[0-9a-f]{16}\.jsonl")
 EDIT_HINT = 'after a deliberate edit, set "checksum" to null'
+# The ".0" at the end of a number in JSON.
+ZERO_FRACTION = re.compile(r"(?<=\d)\.0(?=[,}])")
 
 Settings = dict[str, str]
 
@@ -31,7 +33,8 @@ class SavedRecords:
     file: str
     count: int
     checksum: str | None
-    # They are below those of the topic where a transaction was open.
+    # For each partition, the offset up to which the records were saved. The export stops at an open transaction, so
+    # this may be below the partition's end offset.
     end_offsets: list[int]
 
 
@@ -177,5 +180,10 @@ def _time_ms(text: str) -> int:
 
 
 def _checksum_of(content: object) -> str:
-    """It does not depend on how a tool has formatted the file, or on whether it writes 5.0 as 5."""
-    return sha256(re.sub(r"(?<=\d)\.0(?=[,}])", "", json.dumps(content, sort_keys=True)).encode()).hexdigest()
+    """Returns the SHA-256 of the content in a canonical form, so that a tool such as jq may reformat the file.
+
+    The form is JSON with sorted keys. A whole number has no fraction in it, because such tools write 5.0 as 5. Stored
+    exports contain this checksum, so the form must not change.
+    """
+    canonical = ZERO_FRACTION.sub("", json.dumps(content, sort_keys=True))
+    return sha256(canonical.encode()).hexdigest()

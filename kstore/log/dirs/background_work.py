@@ -16,7 +16,7 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.cold_ends import ColdEnds
 from kstore.log.segment.page_cache_warmup import Warmup, warm_page_cache
 from kstore.log.storage.delay import Delay
-from kstore.log.storage.disk_space import NO_SPACE
+from kstore.log.storage.disk_space import MOST_OF_RESERVE, NO_SPACE
 from kstore.log.storage.log_dir import DISK_FAILURE_ERRNOS, DeletedFiles, LogDir
 from kstore.log.storage.offset_checkpoint import Replacement
 
@@ -224,7 +224,7 @@ class LogStartsWork:
     def run(self) -> None:
         if not self.log_dir.space.is_short and self._write() not in NO_SPACE:
             return
-        with self.log_dir.space.loan(None):
+        with self.log_dir.space.loan(MOST_OF_RESERVE):
             self._write()
 
     def _write(self) -> int | None:

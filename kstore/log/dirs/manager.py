@@ -45,6 +45,7 @@ from kstore.log.journal.presence import remove_journal
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.delay import renewed
 from kstore.log.storage.disk_space import (
+    MOST_OF_RESERVE,
     NO_SPACE,
     RESERVE_BYTES,
     RESERVE_BYTES_PER_PARTITION,
@@ -352,7 +353,7 @@ class LogManager(LogTable):
         This thread does it, because appends would take the lent space meanwhile.
         """
         try:
-            with log_dir.space.loan(None):
+            with log_dir.space.loan(MOST_OF_RESERVE):
                 self._checkpoints.write(log_dir, HIGH_WATERMARK_CHECKPOINT)
                 self._checkpoints.write(log_dir, LOG_START_OFFSET_CHECKPOINT)
         except OSError as error:

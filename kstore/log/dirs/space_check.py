@@ -4,6 +4,7 @@ import logging
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
+from kstore.log.storage.disk_space import MOST_OF_RESERVE
 from kstore.log.storage.log_dir import LogDir
 
 logger = logging.getLogger(__name__)
@@ -55,5 +56,5 @@ def large_loans(log_dirs: Sequence[LogDir]) -> Iterator[None]:
     if not log_dirs:
         yield
         return
-    with log_dirs[0].space.loan(None), large_loans(log_dirs[1:]):
+    with log_dirs[0].space.loan(MOST_OF_RESERVE), large_loans(log_dirs[1:]):
         yield

@@ -21,7 +21,7 @@ from kstore.log.journal.losses import note_losses
 from kstore.log.journal.presence import remove_journal
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.directory import DAMAGED_SUFFIX
-from kstore.log.storage.disk_space import NO_SPACE
+from kstore.log.storage.disk_space import MOST_OF_RESERVE, NO_SPACE
 from kstore.log.storage.log_dir import LogDir
 
 logger = logging.getLogger(__name__)
@@ -68,12 +68,12 @@ def replay(log_dir: LogDir, other_roots: Sequence[str], run_all: RunAll, *, has_
             if error.errno not in NO_SPACE or contents.damage is not None:
                 raise
             _cut_unused(contents)
-            with log_dir.space.loan(None):
+            with log_dir.space.loan(MOST_OF_RESERVE):
                 run_all([partial(replay_log, log, is_full=True) for log in logs])
     if not has_other_replicas:
         log_dir.was_durable = not (contents.is_copy or contents.is_outdated)
         log_dir.journaled_logs = set(contents.runs) if log_dir.was_durable else set()
-        with log_dir.space.loan(None):
+        with log_dir.space.loan(MOST_OF_RESERVE):
             note_losses(root, contents, misfit_logs)
     for doubt in contents.doubts:
         logger.warning("%s: replaying the journal: %s", root, doubt)

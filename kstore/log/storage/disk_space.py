@@ -36,6 +36,8 @@ APPEND_EXTRA_BYTES = 16 * KIB
 # The smallest loan, because XFS creates a file only if about 200 KiB are free. A start or stop leaves this much in the
 # reserve, because another program may take what is lent.
 SMALL_LOAN_BYTES = 256 * KIB
+# In place of a size, this asks for a loan of the whole reserve except SMALL_LOAN_BYTES.
+MOST_OF_RESERVE = -1
 # A disk with less free space is full, even if no write has failed yet.
 FULL_BELOW_BYTES = 64 * KIB
 # The margin is 2% of the file system, within these limits.
@@ -164,9 +166,9 @@ class DiskSpace(DiskSpaceCore):
         return size.free < size.margin or self._refuses(size.margin)
 
     @contextmanager
-    def loan(self, size: int | None = SMALL_LOAN_BYTES) -> Iterator[None]:
-        """Frees `size` bytes of the reserve during the block if the disk lacks them; most of it if `size` is None."""
-        is_lent = self._lend(size)
+    def loan(self, size: int = SMALL_LOAN_BYTES) -> Iterator[None]:
+        """Frees `size` bytes of the reserve during the block, if the disk lacks them. A size of 0 frees nothing."""
+        is_lent = size != 0 and self._lend(size)
         try:
             yield
         finally:
@@ -176,12 +178,11 @@ class DiskSpace(DiskSpaceCore):
                         self._fill(self._before_loans)
                     self.loans -= 1
 
-    def _lend(self, size: int | None) -> bool:
-        """False if nothing was lent."""
+    def _lend(self, size: int) -> bool:
+        """Shrinks the reserve by `size` bytes, or at least by a small loan. False if nothing was lent."""
         reserved = self._reserved()
-        if size != 0:
-            size = max(size or reserved - SMALL_LOAN_BYTES, SMALL_LOAN_BYTES)
-        if not size or not reserved or (not self.is_short and FileSystemSize(self._path).available >= size):
+        size = max(reserved - SMALL_LOAN_BYTES if size == MOST_OF_RESERVE else size, SMALL_LOAN_BYTES)
+        if not reserved or (not self.is_short and FileSystemSize(self._path).available >= size):
             return False
         with self._lock:
             reserved = self._reserved()

@@ -85,13 +85,16 @@ cdef class OwnAppend(Waiter):
         return False
 
     cdef tuple append(self, PartitionCore partition, int64_t now_ms):
-        """Returns the effects."""
+        """Appends the batch, notes its offsets, and returns the effects."""
         cdef LogAppendInfo info
         batch, self.batch = self.batch, None
         if batch is None:
             self.base_offset = self.end_offset = partition.log.log_end_offset
             return ()
-        info, effects = partition.append_as_leader(batch, 0, len(batch), self.acks, now_ms, True, None, COORDINATOR)
+        info, effects = partition.append_as_leader(
+            batch, position=0, size=len(batch), required_acks=self.acks, now_ms=now_ms, wait=True, checked=None,
+            origin=COORDINATOR,
+        )
         self.base_offset, self.end_offset = info.first_offset, info.last_offset + 1
         return effects
 

@@ -49,7 +49,11 @@ class WatchdogThread:
             handler.removeFilter(self._may_write)
 
     def _may_write(self, record: logging.LogRecord) -> bool:
-        """Leaves the lines of this thread and of ZooKeeper's client to the broker's loop."""
+        """True if the calling thread may write this log line itself.
+
+        The watchdog and ZooKeeper's client must not block on a hung disk. So their lines are handed to the broker's
+        event loop, which writes them.
+        """
         thread = threading.current_thread()
         if thread is self._broker_thread or not (thread is self._thread or record.name.startswith("kazoo")):
             return True

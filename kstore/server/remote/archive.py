@@ -32,7 +32,8 @@ from kstore.replica.partition_core import ArchiveCore
 from kstore.server.remote.reader import Failure, Reader
 from kstore.server.remote.shared import PartitionCalls, Shared
 
-rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=60)
+# A fault lasts for many rounds, so its line is repeated only once a minute.
+alarm_log = RateLimitedLogger(logging.getLogger(__name__), seconds=60)
 
 # An alarm about a single event is shown for this long.
 EVENT_ALARM_MS = 3_600_000
@@ -321,13 +322,15 @@ class Archive(ArchiveCore):
         self.stopped_epoch, self.stop_reason = self.partition.leader_epoch, reason
         self.stop_alarm_ms = self.context.clock.monotonic_ms() + alarm_after_ms
         level = logging.WARNING if alarm_after_ms else logging.ERROR
-        rarely.log((self.topic_partition, reason), level, "%s: uploads stop, because %s", self.topic_partition, reason)
+        alarm_log.log(
+            (self.topic_partition, reason), level, "%s: uploads stop, because %s", self.topic_partition, reason
+        )
 
     # --- alarms ---
 
     def raise_alarm(self, kind: Alarm, message: str) -> None:
         self._events[kind] = self.context.clock.monotonic_ms() + EVENT_ALARM_MS, message
-        rarely.log((self.topic_partition, kind), logging.ERROR, "%s: %s", self.topic_partition, message)
+        alarm_log.log((self.topic_partition, kind), logging.ERROR, "%s: %s", self.topic_partition, message)
 
     def _on_failed_read(self, failure: Failure) -> None:
         if failure.is_damage:

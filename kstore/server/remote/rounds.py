@@ -9,7 +9,7 @@ from kstore.errors import KafkaError, KafkaStorageError
 from kstore.remote.envelope import DamagedArchiveError, UnknownVersionError
 from kstore.remote.expiry import total_limits
 from kstore.server.remote import claiming, closing, deleting, releasing, remedies, uploading
-from kstore.server.remote.archive import AT_ONCE, NEVER, Alarm, Archive, Mode, rarely
+from kstore.server.remote.archive import AT_ONCE, NEVER, Alarm, Archive, Mode, alarm_log
 from kstore.server.remote.reader import Failure
 
 FIRST_RETRY_MS = 250
@@ -123,8 +123,8 @@ class Rounds:
             return
         if archive.failing_since_ms is None:
             archive.failing_since_ms = self._clock.monotonic_ms()
-        if (doubt := archive.alarms().get(Alarm.WAITING)) is not None:
-            rarely.log(archive.topic_partition, logging.ERROR, "%s: %s", archive.topic_partition, doubt)
+        if (alarm := archive.alarms().get(Alarm.WAITING)) is not None:
+            alarm_log.log(archive.topic_partition, logging.ERROR, "%s: %s", archive.topic_partition, alarm)
         longest_ms = min(LONGEST_RETRY_MS, archive.shared.interval_ms)
         has_progress = due_ms == AT_ONCE and not archive.failure.is_damage
         self._retry_ms = 0 if has_progress else min(longest_ms, max(FIRST_RETRY_MS, 2 * self._retry_ms))
@@ -167,7 +167,7 @@ def _failure_of(archive: Archive, error: KafkaError) -> Failure:
             message=f"{error}; if this lasts and no copy is under way, see `kstore remote rebuild`"
         )
     if failure.is_damage:
-        rarely.log(archive.topic_partition, logging.ERROR, "%s: %s", archive.topic_partition, failure.message)
+        alarm_log.log(archive.topic_partition, logging.ERROR, "%s: %s", archive.topic_partition, failure.message)
     return failure
 
 

@@ -44,7 +44,11 @@ async def wait_for_start(partition: Partition) -> int:
 
 
 def epoch_end_offset(partition: Partition, epoch: int) -> int:
-    """Uses the manifest's history if it is known, because the tail lets all older epochs end at the local start."""
+    """Returns the offset at which a leader epoch ends, even if its records are only in the archive.
+
+    The local log knows no older epochs than its own, and would let them all end at its start. So this asks the
+    archive's manifest too, if that is loaded.
+    """
     found = partition.log.epoch_end_offset(epoch)
     if partition.archive is not None:
         from kstore.server.remote import serving

@@ -69,7 +69,7 @@ def _without_matchers(
     found_values = [list(readings(record.value)) for record, _ in left]
 
     def is_pair(number: int, place: int) -> bool:
-        """The value comes first, because lines take much longer."""
+        """True if the expected record matches the found one. It compares the values first, which is faster."""
         record, line = left[place]
         has_value = any(fits(values[number], each) for each in found_values[place])
         return has_value and line_of(filled(expected[loose[number]], record)) == line

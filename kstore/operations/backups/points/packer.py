@@ -15,12 +15,15 @@ LARGE_BYTES = 4 << 20
 
 
 class Packer:
-    """Its methods raise StoreError."""
+    """Uploads the new bytes of one point as packs. Its methods raise StoreError."""
 
     def __init__(
         self, store: ObjectStore, sequence: int, now_ms: int, present: dict[str, int], advance: Callable[[int], None]
     ) -> None:
-        """`present` has the sizes of the packs that earlier attempts at this point have sent, and gets new ones."""
+        """`present` maps the packs that are already in the store to their sizes, so that they are not sent again.
+
+        An earlier attempt to add this point may have uploaded them. The packer adds its own uploads to `present`.
+        """
         self._store, self._sequence, self._now_ms = store, sequence, now_ms
         self._present = present
         self._advance = advance
