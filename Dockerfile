@@ -16,7 +16,7 @@ RUN include=$(python3 -c 'import sysconfig; print(sysconfig.get_path("include"))
     && apt-get update \
     && apt-get install --yes --no-install-recommends gcc libc6-dev $(test -e "$include/Python.h" || echo python3-dev) \
     && python3 -m venv /opt/build \
-    && /opt/build/bin/pip install 'pip>=23' 'setuptools>=77' 'cython>=3.1,<=3.3.2'
+    && /opt/build/bin/pip install 'setuptools>=84.2.1' 'cython==3.3.2'
 WORKDIR /source
 
 # The native code has its own layer, so that a change of Python files compiles nothing.
