@@ -359,7 +359,8 @@ bench-apis: build $(VENV)/.bench ## fails if a regular request costs more CPU th
 wheels: ## builds wheels into dist
 	@$(PYTHON) -m deploy.wheels $(ONLY)
 
-# The same with all packages that kstore needs, as directories that install without a network.
+# The same with Python and all packages that kstore needs, as directories that install without a network. It needs
+# micromamba, or ONLY=--without-python.
 bundle: ## builds wheels with all dependencies
 	@$(PYTHON) -m deploy.bundle $(ONLY)
 

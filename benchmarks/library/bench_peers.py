@@ -33,7 +33,6 @@ import pytest
 import kstore
 from benchmarks.library.peers import ENGINES, BareWrite, Engine, keys_of
 
-
 ROUNDS = 15
 APPENDS = 10_000
 BATCHED_BYTES = 10_000_000
