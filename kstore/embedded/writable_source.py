@@ -21,7 +21,7 @@ type AppendBatch = Callable[[bytearray, int, int | None, BatchBuilder], int]
 
 
 class UnflushedWrites(NamedTuple):
-    """For a writer of a durable log that lets many appends share one flush. Neither refers to the log's object."""
+    """For a writer of a durable log that lets many appends share one flush. None of these keeps the source alive."""
 
     append: AppendBatch
     # Makes the records below an offset durable.

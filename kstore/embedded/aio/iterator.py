@@ -68,10 +68,10 @@ class LogIterator[Item](AsyncIterator[Item]):
         if self._items is not None:
             self._items = None
             await sleep(0)  # Let other tasks run between two pieces.
-        progress, log = self._progress, self._progress.log
+        progress, source = self._progress, self._progress.source
         if not self._follows:
             return await self._load()
-        if isinstance(log, PolledSource):
+        if isinstance(source, PolledSource):
             piece = None
 
             async def has_piece() -> bool:
@@ -79,19 +79,19 @@ class LogIterator[Item](AsyncIterator[Item]):
                 piece = await self._load()
                 return piece is not None
 
-            await wait_in_files(log, has_piece, self._timeout_s)
+            await wait_in_files(source, has_piece, self._timeout_s)
             return piece
-        assert isinstance(log, PartitionSource)
+        assert isinstance(source, PartitionSource)
         while (piece := await self._load()) is None:
-            is_visible = log.is_visible(progress.offset, progress.find_committed, progress.watch)
-            if not await wait_in_log(log, is_visible, self._timeout_s):
+            is_visible = source.is_visible(progress.offset, progress.find_committed, progress.watch)
+            if not await wait_in_log(source, is_visible, self._timeout_s):
                 break
         return piece
 
     async def _load(self) -> Piece | None:
         if self._loading is not None and (piece := await self._result()) is not None:
             return piece
-        if isinstance(self._progress.log, PartitionSource):
+        if isinstance(self._progress.source, PartitionSource):
             with suppress(NotCachedError):
                 return self._progress.next_piece(wait=False)
         self._loading = readers.start(self._progress.next_piece)

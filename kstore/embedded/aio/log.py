@@ -40,6 +40,7 @@ from kstore.embedded.reading.views.scan import Scan
 from kstore.embedded.readonly.log import ReadonlyLog
 from kstore.embedded.readonly.polling import PolledSource
 from kstore.embedded.shared.log import SharedLog
+from kstore.embedded.shared.source import SharedSource
 from kstore.errors import DirectoryInUseError, DiskWaitError, NotCachedError
 
 if TYPE_CHECKING:
@@ -54,7 +55,7 @@ class AsyncReadonlyLog:
     """Reads a log from asyncio. `AsyncReadonlyLog(log)` wraps an open log of any kind."""
 
     def __init__(self, log: Log | SharedLog | ReadonlyLog) -> None:
-        self._readable = log
+        self._readable, self._source = log, log._source
         self._writers = Threads(writers.pool)
 
     @property
@@ -153,7 +154,7 @@ class AsyncReadonlyLog:
 
     async def wait(self, offset: int) -> None:
         """Waits until the log contains a record at `offset`. Raises ClosedError if the log is closed meanwhile."""
-        source = self._readable._source
+        source = self._source
         if isinstance(source, PolledSource):
             await wait_in_files(source, lambda: readers.run(source.has_news, offset, None, None), None)
         else:
@@ -184,8 +185,8 @@ class AsyncReadonlyLog:
     async def _fetch(self, offset: int, max_bytes: int) -> FileSlice | bytes:
         """Reads from the page cache, or in a thread if the records are not there."""
         with suppress(NotCachedError):
-            return self._readable._source.fetch_cached(offset, max_bytes)
-        return await readers.run(self._readable._source.fetch, offset, max_bytes)
+            return self._source.fetch_cached(offset, max_bytes)
+        return await readers.run(self._source.fetch, offset, max_bytes)
 
     async def close(self) -> None:
         """Closes the underlying log, like `Log.close`."""
@@ -205,6 +206,8 @@ class AsyncLog(AsyncReadonlyLog):
     """Reads and writes a log from asyncio. Open one with `AsyncLog.open(path)`, or wrap an open log with
     `AsyncLog(log)`.
     """
+
+    _source: PartitionSource | SharedSource
 
     def __init__(self, log: Log | SharedLog) -> None:
         super().__init__(log)
@@ -278,8 +281,8 @@ class AsyncLog(AsyncReadonlyLog):
     ) -> int:
         """Appends a record and returns its offset, like `Log.append`."""
         if not_before is not None:
-            headers = delayed_headers(headers, not_before, self._log._source.clock().now_ms())
-        if isinstance(self._log, SharedLog) or self._log._source.config.flush_messages == 1:
+            headers = delayed_headers(headers, not_before, self._source.clock().now_ms())
+        if isinstance(self._log, SharedLog) or self._source.config.flush_messages == 1:
             return (await self.extend([Message(value, key, headers, timestamp_ms)], expected_offset=expected_offset))[0]
 
         def append() -> int:
@@ -296,12 +299,12 @@ class AsyncLog(AsyncReadonlyLog):
     async def extend(self, messages: Iterable[Data | Message | Record], *, expected_offset: int | None = None) -> range:
         """Appends several records as one batch, like `Log.extend`."""
         log = self._log
-        if isinstance(log, SharedLog) and not log._source.may_wait:
-            writes = log._source.unflushed_writes()
-            extend, append = log._encode_all(messages, expected_offset), log._source.host.append
+        if isinstance(self._source, SharedSource) and not self._source.may_wait:
+            writes = self._source.unflushed_writes()
+            extend, append = log._encode_all(messages, expected_offset), self._source.host.append
             at_once = partial(append, wait=False, flush=False)
             offsets = await self._write(partial(extend, append), partial(extend, at_once))
-        elif (writes := log._source.unflushed_writes()) is not None:
+        elif (writes := self._source.unflushed_writes()) is not None:
             offsets = await self._write(partial(log._encode_all(messages, expected_offset), writes.append))
         else:
             return await self._write(partial(log.extend, messages, expected_offset=expected_offset))
@@ -313,7 +316,7 @@ class AsyncLog(AsyncReadonlyLog):
         self, write: Callable[[], Result], try_write: Callable[[], Result] | None = None
     ) -> Result:
         """`try_write` raises DiskWaitError where `write` would wait for another process."""
-        if self._log._source.may_wait:
+        if self._source.may_wait:
             return await self._writers.run(write)
         if self._held_up or self._needs_flush():
             return await self._write_in_order(write, try_write)
@@ -321,14 +324,14 @@ class AsyncLog(AsyncReadonlyLog):
             result = (try_write or write)()
         except DiskWaitError:
             return await self._write_in_order(write, try_write)
-        if self._log._source.config.flush_messages != 1 and perf_counter() - self._turn_began >= LONGEST_TURN_S:
+        if self._source.config.flush_messages != 1 and perf_counter() - self._turn_began >= LONGEST_TURN_S:
             # The pause comes after the write, so that the records of several tasks keep the order of their calls.
             await sleep(0)
             self._turn_began = perf_counter()
         return result
 
     def _needs_flush(self) -> bool:
-        return isinstance(self._log, Log) and self._log._source.has_too_many_rolled
+        return isinstance(self._source, PartitionSource) and self._source.has_too_many_rolled
 
     async def _write_in_order[Result](
         self, write: Callable[[], Result], try_write: Callable[[], Result] | None
@@ -339,8 +342,8 @@ class AsyncLog(AsyncReadonlyLog):
         self._held_up += 1
         try:
             async with self._in_order:
-                if isinstance(self._log, Log) and self._needs_flush():
-                    await self._writers.run(self._log._source.flush_rolled)
+                if isinstance(self._source, PartitionSource) and self._needs_flush():
+                    await self._writers.run(self._source.flush_rolled)
                 with suppress(DiskWaitError):
                     return (try_write or write)()
                 return await self._writers.run(write)

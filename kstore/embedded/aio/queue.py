@@ -140,7 +140,7 @@ class AsyncQueue:
         return await self._taker.run_to_end(self._look, lambda found: found[1]._take_back() if found[1] else None)
 
     def _look(self) -> tuple[int, Job | None]:
-        return self._queue._log.bounds()[1], self._queue._take_now()
+        return self._queue._source.bounds()[1], self._queue._take_now()
 
     def __aiter__(self) -> AsyncIterator[AsyncJob]:
         return self.follow(timeout_s=0)

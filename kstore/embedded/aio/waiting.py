@@ -35,32 +35,32 @@ def deadline_after(timeout_s: float | None) -> float:
     return float("inf") if timeout_s is None else monotonic() + timeout_s
 
 
-async def wait_in_log(log: PartitionSource, is_visible: Callable[[], bool], timeout_s: float | None) -> bool:
+async def wait_in_log(source: PartitionSource, is_visible: Callable[[], bool], timeout_s: float | None) -> bool:
     """False after `timeout_s`. Raises ClosedError, UnknownTopicOrPartitionError."""
     deadline = deadline_after(timeout_s)
-    while not log.host.call_locked(is_visible):
+    while not source.host.call_locked(is_visible):
         if (left_s := deadline - monotonic()) <= 0:
             return False
         signal = Signal()
-        forget = log.host.watch(log.partition, is_visible, signal.wake)
+        forget = source.host.watch(source.partition, is_visible, signal.wake)
         try:
-            log.host.check()  # from now on, closing it wakes the task
+            source.host.check()  # from now on, closing it wakes the task
             await signal.wait(left_s)
         finally:
             forget()
-        log.host.read(log.partition, log.bounds()[1], 0, wait=True)  # raises if the topic was deleted
+        source.host.read(source.partition, source.bounds()[1], 0, wait=True)  # raises if the topic was deleted
     return True
 
 
-async def wait_in_files(log: PolledSource, has_news: Callable[[], Awaitable[bool]], timeout_s: float | None) -> bool:
+async def wait_in_files(source: PolledSource, has_news: Callable[[], Awaitable[bool]], timeout_s: float | None) -> bool:
     """False after `timeout_s`."""
     deadline, pauses = deadline_after(timeout_s), pauses_s()
     while True:
         signal = Signal()
-        with changes.waking(log.path, signal.wake) as is_watched:
+        with changes.waking(source.path, signal.wake) as is_watched:
             if await has_news():
-                log.note_news()
+                source.note_news()
                 return True
             if (left_s := deadline - monotonic()) <= 0:
                 return False
-            await signal.wait(min(left_s, log.pause_s(pauses, is_watched)))
+            await signal.wait(min(left_s, source.pause_s(pauses, is_watched)))

@@ -35,7 +35,7 @@ class PartitionScan:
     deleted_offset: int = 0
 
     def check(self) -> None:
-        self.wanted.log.check_open()
+        self.wanted.source.check_open()
         self.wanted.watch.check(self.wanted.until)
 
     def rows(self, since_ms: int, last_ms: int) -> Iterator[Row]:
@@ -43,7 +43,9 @@ class PartitionScan:
         self.check()
         offset, until = self.wanted.offset, self.wanted.until
         if since_ms > 0 and self.manifest.last.rows.holes():  # Only a search tells whether a hole may be wanted.
-            offset = max(offset, until if (first := self.wanted.log.offset_for_timestamp(since_ms)) is None else first)
+            offset = max(
+                offset, until if (first := self.wanted.source.offset_for_timestamp(since_ms)) is None else first
+            )
         manifest = self.manifest.last
         if self.wanted.offset < min(until, manifest.start_offset):
             self._pass_deleted(self.wanted.offset, manifest)
@@ -70,7 +72,7 @@ class PartitionScan:
                 yield from self.blocks(again, is_repeated=True)
 
     def _pass_deleted(self, offset: int, manifest: Manifest) -> None:
-        name = self.wanted.log.topic_partition
+        name = self.wanted.source.topic_partition
         if not self.wanted.is_from_start or manifest.is_closed:
             check_range(name, offset, manifest.start_offset, manifest.end_offset)
         if (end_offset := min(manifest.start_offset, self.wanted.until)) > self.deleted_offset:
@@ -128,6 +130,6 @@ def _read_blocks(scans: Sequence[PartitionScan], times: Times) -> Iterator[Unrea
         for block in scan.blocks(part):
             offset = max(block.offsets.start, scan.deleted_offset)
             if block.batches and offset < block.offsets.stop:
-                yield Unread(scan.wanted.log.topic_partition.partition, block, offset)
+                yield Unread(scan.wanted.source.topic_partition.partition, block, offset)
     for scan in scans:
         scan.check()

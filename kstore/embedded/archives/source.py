@@ -92,8 +92,8 @@ class ArchiveSource(PolledSource, OwnScanner):
 
     @staticmethod
     def scan(ranges: Sequence[Range], times: Times, isolation: Isolation) -> Parts:
-        logs = ((each, cast(ArchiveSource, each.log)) for each in ranges)
-        scans = [PartitionScan(each, log._files, log._manifest) for each, log in logs]
+        logs = ((each, cast(ArchiveSource, each.source)) for each in ranges)
+        scans = [PartitionScan(each, source._files, source._manifest) for each, source in logs]
         return ArchiveParts(scans, times, isolation)
 
     def find_record(self, offset: int, place: Place | None = None) -> None:

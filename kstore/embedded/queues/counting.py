@@ -90,10 +90,10 @@ def undelivered(record: Record) -> Change:
     return Change(record.offset, record.offset, AVAILABLE, cause=0 if until_ms else READ_AHEAD, until_ms=until_ms)
 
 
-def find_transaction(log: Source, offset: int, last_offset: int) -> int | None:
+def find_transaction(source: Source, offset: int, last_offset: int) -> int | None:
     """Only workers may list the records of a transaction as jobs, because their isolation is not stored."""
     with suppress(CorruptRecordError, OffsetOutOfRangeError):  # The read of the records reports these.
-        while offset <= last_offset and (batch := batch_from(log.fetch, offset)) is not None:
+        while offset <= last_offset and (batch := batch_from(source.fetch, offset)) is not None:
             if not batch.is_crc_valid():
                 offset += 1
             elif batch.is_transactional:
@@ -106,8 +106,8 @@ def find_transaction(log: Source, offset: int, last_offset: int) -> int | None:
 class Counter:
     """It reads each record once. Threads may share it, because its one field is only replaced."""
 
-    def __init__(self, log: Source, isolation: Isolation) -> None:
-        self._log = log
+    def __init__(self, source: Source, isolation: Isolation) -> None:
+        self._source = source
         self._isolation = isolation
         # The range that was read, and the times in it by offset.
         self._known: tuple[int, Place, dict[int, int]] = 0, Place(0), {}
@@ -123,7 +123,7 @@ class Counter:
                 running += len(offsets_of(change))
             else:
                 delayed += len(offsets_of(change))
-        first = stored_at(self._log, waiting[0].first_offset) if waiting else None
+        first = stored_at(self._source, waiting[0].first_offset) if waiting else None
         first = first or self._first_job(unread, delays)
         age_s = None if first is None else max(0, now_ms - max(first.timestamp, not_before_ms(first))) / 1000
         count = sum(len(offsets_of(change)) for change in waiting) + len(unread) - len(delays)
@@ -151,11 +151,11 @@ class Counter:
         return None
 
     def _read(self, offset: int, until: int) -> Progress:
-        return Progress(self._log, offset, until, self._log.isolate(self._isolation), expects_no_transaction=True)
+        return Progress(self._source, offset, until, self._source.isolate(self._isolation), expects_no_transaction=True)
 
     def _unread(self, offset: int, now_ms: int) -> tuple[range, dict[int, int]]:
         """The offsets of the log from `offset` on, and the times of the delayed ones."""
-        start_offset, end_offset = self._log.bounds()
+        start_offset, end_offset = self._source.bounds()
         offset = max(offset, start_offset)
         first_offset, place, times = self._known
         if not first_offset <= offset <= place.offset or not self._goes_on_at(place):
@@ -163,18 +163,18 @@ class Counter:
         times = {each: time_ms for each, time_ms in times.items() if each >= offset}
         progress = self._read(place.offset, end_offset)
         try:
-            with naming_repair(self._log):
+            with naming_repair(self._source):
                 for record in filter(attrgetter("headers"), progress.records()):
                     if time_ms := not_before_ms(record):
                         times[record.offset] = time_ms
         except OffsetOutOfRangeError:  # The records were deleted meanwhile.
             return self._unread(offset, now_ms)
-        self._known = offset, place_after(stored_at(self._log, progress.offset - 1), progress.offset), times
+        self._known = offset, place_after(stored_at(self._source, progress.offset - 1), progress.offset), times
         return range(offset, progress.offset), {each: time_ms for each, time_ms in times.items() if time_ms > now_ms}
 
     def _goes_on_at(self, place: Place) -> bool:
         with suppress(OffsetOutOfRangeError):
-            return check_place(self._log, place) >= 0
+            return check_place(self._source, place) >= 0
         return False
 
 
@@ -182,10 +182,10 @@ def offsets_of(change: Change) -> range:
     return range(change.first_offset, change.last_offset + 1)
 
 
-def is_delayed(queue: StoredQueue, log: Source, offset: int) -> bool:
+def is_delayed(queue: StoredQueue, source: Source, offset: int) -> bool:
     """True even if its time has just come, because the caller cannot prevent that."""
     if offset >= queue.deliveries.end_offset:
-        return (record := readable_at(log, offset)) is not None and not_before_ms(record) > 0
+        return (record := readable_at(source, offset)) is not None and not_before_ms(record) > 0
     status = queue.deliveries.status_of(offset)
     return status is not None and status.state == AVAILABLE and status.until_ms > 0
 
@@ -195,12 +195,14 @@ def awaits_retry(queue: StoredQueue, offset: int) -> bool:
     return status is not None and status.state == AVAILABLE and status.count > 0 and status.until_ms > 0
 
 
-def missing_ranges(queue: StoredQueue, log: Source, running: Collection[int]) -> list[range]:
+def missing_ranges(queue: StoredQueue, source: Source, running: Collection[int]) -> list[range]:
     """The waiting and failed jobs without a record, and the offsets between the last job and the next record."""
-    (start_offset, end_offset), read_offset = log.bounds(), queue.deliveries.end_offset
+    (start_offset, end_offset), read_offset = source.bounds(), queue.deliveries.end_offset
     jobs = (offset for change in queue.changes_below(end_offset) for offset in offsets_of(change))
-    missing = [range(offset, offset + 1) for offset in jobs if offset not in running and stored_at(log, offset) is None]
+    missing = [
+        range(offset, offset + 1) for offset in jobs if offset not in running and stored_at(source, offset) is None
+    ]
     if read_offset < end_offset:
-        batch = batch_from(log.fetch, max(start_offset, read_offset))
+        batch = batch_from(source.fetch, max(start_offset, read_offset))
         missing.append(range(read_offset, end_offset if batch is None else max(start_offset, batch.base_offset)))
     return [each for each in missing if each]

@@ -66,11 +66,11 @@ type Delivery = tuple[Record, int, Lease]  # the number is the delivery count
 
 
 class Dispenser:
-    def __init__(self, log: Source, file: QueueFile, clock: Clock, settings: Settings) -> None:
-        self._log = log
+    def __init__(self, source: Source, file: QueueFile, clock: Clock, settings: Settings) -> None:
+        self._source = source
         self._file = file
         self._now_ms = clock.now_ms
-        self._reader = JobReader(log, file, settings)
+        self._reader = JobReader(source, file, settings)
         self._max_deliveries = settings.max_deliveries
         self._poison_jobs = poison_jobs_of(file.path, file.worker)
         self._next_sweep_s = 0.0
@@ -110,7 +110,7 @@ class Dispenser:
                 if runs_alone:
                     poison_jobs.on_delivery(change)
                 return record, change.count, lease
-        if offset < 0 and not deliveries.owners() and deliveries.end_offset < self._log.bounds()[1]:
+        if offset < 0 and not deliveries.owners() and deliveries.end_offset < self._source.bounds()[1]:
             line = "%s: new jobs are held back, because max_unfinished jobs wait for a retry"
             _rarely.log((self._file.path, "full"), logging.WARNING, line, self._file.path)
         return None
@@ -127,7 +127,7 @@ class Dispenser:
                 file.store([last_record(offset, self._reader.checksum, file.known_recovery_id), change])
                 return record, change.count, lease
         except CorruptRecordError as error:
-            name_remedies(error, file, self._log, self._reader.damaged_offset)
+            name_remedies(error, file, self._source, self._reader.damaged_offset)
             raise
         return None
 
@@ -136,7 +136,7 @@ class Dispenser:
         file, change = self._file, undelivered(record)
         file.deliveries.apply(change)
         file.store([last_record(record.offset, self._reader.checksum, file.known_recovery_id), change])
-        if 0 <= (retention_ms := self._log.retention_ms()) < change.until_ms - record.timestamp:
+        if 0 <= (retention_ms := self._source.retention_ms()) < change.until_ms - record.timestamp:
             line = "%s: retention may delete a delayed job before it is due, offset=%d retention_ms=%d"
             _rarely.log(self._file.path, logging.WARNING, line, self._file.path, record.offset, retention_ms)
 
@@ -148,13 +148,13 @@ class Dispenser:
 
     def _read_again(self, offset: int) -> Record | None:
         try:
-            if (record := self._log.record_at(offset)) is None:
-                check_seam(self._log.fetch, offset)  # A damaged offset looks like compaction.
+            if (record := self._source.record_at(offset)) is None:
+                check_seam(self._source.fetch, offset)  # A damaged offset looks like compaction.
         except CorruptRecordError as error:
-            name_remedies(error, self._file, self._log, offset)
+            name_remedies(error, self._file, self._source, offset)
             raise
         self._file.check_log()
-        if self._log.may_be_kafkas:
+        if self._source.may_be_kafkas:
             self._file.check_recovery()
         return record
 
@@ -227,7 +227,7 @@ class Dispenser:
         for offset in offsets:
             if offset not in self._file.failed:
                 raise ValueError(f"{self._file.name} has no failed job at offset {offset}")
-            if stored_at(self._log, offset) is None:
+            if stored_at(self._source, offset) is None:
                 raise ValueError(f"the record of the failed job at offset {offset} was deleted: discard the job")
         self._set_state(offsets, AVAILABLE)
 
@@ -240,9 +240,9 @@ class Dispenser:
     def discard(self, offsets: Collection[int]) -> None:
         file = self._file
         for offset in offsets:
-            if offset in file.failed or is_delayed(file, self._log, offset):
+            if offset in file.failed or is_delayed(file, self._source, offset):
                 continue
-            if self._is_running(offset) or not file.is_unfinished(offset) or not is_damaged(self._log, offset):
+            if self._is_running(offset) or not file.is_unfinished(offset) or not is_damaged(self._source, offset):
                 raise ValueError(f"{file.name} has no failed job at offset {offset}, and no delayed or damaged one")
         self.cancel(offsets)
 
@@ -279,8 +279,8 @@ class Dispenser:
                 is_near = distance - len(jobs) < LONGEST_READ_AHEAD
                 record = self._reader.next_record(file.deliveries.end_offset) if is_near else None
             except CorruptRecordError as error:
-                if not (damaged := damaged_range(self._log, self._reader.damaged_offset)) or set(damaged) - jobs:
-                    name_remedies(error, file, self._log, damaged.start)
+                if not (damaged := damaged_range(self._source, self._reader.damaged_offset)) or set(damaged) - jobs:
+                    name_remedies(error, file, self._source, damaged.start)
                     raise
                 file.skip(file.deliveries.end_offset, damaged.stop)
                 continue
@@ -306,17 +306,17 @@ class Dispenser:
         end_offset = self._file.deliveries.end_offset
         try:
             self._reader.check_truncation(end_offset)
-            if end_offset >= self._log.bounds()[0]:
+            if end_offset >= self._source.bounds()[0]:
                 self._file.check_log()
         except OffsetOutOfRangeError as error:
             raise self._lost_place(error) from None
 
     def _lost_place(self, error: OffsetOutOfRangeError) -> QueueError:
-        file, start_offset = self._file, self._log.bounds()[0]
+        file, start_offset = self._file, self._source.bounds()[0]
         # In this order, because the recovery may come in between.
         if file.awaits_recovery or file.lost_offset() is not None:
             return RecoveryPendingError(
-                f"{file.name} is ahead of {self._log.topic_partition}, as after a power cut. It continues when a"
+                f"{file.name} is ahead of {self._source.topic_partition}, as after a power cut. It continues when a"
                 " writer has opened the log. If the records were lost in another way, run"
                 f" {file.command('reset', f'--to {file.last_known_offset()}')}"
             )
@@ -328,7 +328,7 @@ class Dispenser:
             )
         offset = self._known_offset(error)
         return QueueError(
-            f"{file.name} has lost its place in {self._log.topic_partition}: {error}. Call"
+            f"{file.name} has lost its place in {self._source.topic_partition}: {error}. Call"
             f" queue.reset({offset}) to continue without skipping a job, or run"
             f" {file.command('reset', f'--to {offset}')}"
         )
@@ -337,29 +337,29 @@ class Dispenser:
         """The offset up to which the log is as the queue has read it."""
         offset = self._file.last_known_offset()
         if isinstance(error, LogTruncatedError):
-            return max(self._log.bounds()[0], min(offset, error.offset))
+            return max(self._source.bounds()[0], min(offset, error.offset))
         return offset
 
     def skip_deleted(self) -> None:
         """A running job has its record in memory, so its worker may finish it."""
-        offset, start_offset = 0, self._log.bounds()[0]
+        offset, start_offset = 0, self._source.bounds()[0]
         for end_offset in [*sorted(each for each in self._running() if each < start_offset), start_offset]:
             if offset < end_offset:
                 self._file.skip(offset, end_offset)
             offset = end_offset + 1
 
     def skip_missing(self) -> None:
-        for offsets in missing_ranges(self._file, self._log, self._running()):
+        for offsets in missing_ranges(self._file, self._source, self._running()):
             self._file.skip(offsets.start, offsets.stop)
 
     def reset(self, offset: int | None) -> None:
-        offset, _ = self._log.checked_range(offset, None)
+        offset, _ = self._source.checked_range(offset, None)
         lost_offset = None
         try:
             self._reader.check_truncation(self._file.deliveries.end_offset)
             self._file.check_log()
         except OffsetOutOfRangeError as error:
             lost_offset = self._known_offset(error)
-        plan = plan_reset(self._file, self._log, offset, self._running(), lost_offset)
+        plan = plan_reset(self._file, self._source, offset, self._running(), lost_offset)
         self._file.rewrite(plan.changes, plan.place, is_reset=True)
         self._reader.forget()

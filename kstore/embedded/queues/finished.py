@@ -57,20 +57,20 @@ class NamedReaders:
     def __iter__(self) -> Iterator[str]:
         return iter(self._readers)
 
-    def covers(self, log: Source, path: str) -> bool:
+    def covers(self, source: Source, path: str) -> bool:
         directory, name = os.path.split(path := os.path.realpath(path))
-        return path in self._readers or (directory in _directories(log) and is_reader_file(name))
+        return path in self._readers or (directory in _directories(source) and is_reader_file(name))
 
-    def finished_offset(self, log: Source, *, least: int, warning_bytes: int) -> int | None:
+    def finished_offset(self, source: Source, *, least: int, warning_bytes: int) -> int | None:
         """An offset that no reader falls back behind, also after a power cut. None if it is below `least`.
 
         It warns of failed jobs and unused cursors that keep at least `warning_bytes`.
         """
         try:
-            files = self._files(log)
-            needs = [_need_of(log, path) for path in files]
-            _warn_of_failed_jobs(log, needs, warning_bytes)
-            _warn_of_unused_cursors(log, needs, warning_bytes)
+            files = self._files(source)
+            needs = [_need_of(source, path) for path in files]
+            _warn_of_failed_jobs(source, needs, warning_bytes)
+            _warn_of_unused_cursors(source, needs, warning_bytes)
             if (offset := min(each.offset for each in needs)) < least:
                 return None
             for directory, name in map(os.path.split, files):
@@ -78,24 +78,26 @@ class NamedReaders:
             for directory in set(map(os.path.dirname, files)):
                 DiskDirectory(directory).sync()
             # A reader may have been created or reset during the fsyncs.
-            offset = min(offset, *(_need_of(log, path).offset for path in self._files(log)))
+            offset = min(offset, *(_need_of(source, path).offset for path in self._files(source)))
         except (OSError, KafkaError, QueueError, CursorError) as error:
-            _rarely.log(log.path, logging.WARNING, "%s: finished records are kept: %s", log.topic_partition, error)
+            _rarely.log(
+                source.path, logging.WARNING, "%s: finished records are kept: %s", source.topic_partition, error
+            )
             return None
         return offset if offset >= least else None
 
-    def _files(self, log: Source) -> set[str]:
+    def _files(self, source: Source) -> set[str]:
         files = {reader for reader in self._readers if os.sep in reader}
         for name in set(self._readers) - files:
-            if not any(os.path.exists(os.path.join(log.path, name + suffix)) for suffix in READER_SUFFIXES):
-                raise FileNotFoundError(f"{log.path} has no queue or cursor {name!r}")
-        return files | set(reader_files(log))
+            if not any(os.path.exists(os.path.join(source.path, name + suffix)) for suffix in READER_SUFFIXES):
+                raise FileNotFoundError(f"{source.path} has no queue or cursor {name!r}")
+        return files | set(reader_files(source))
 
 
-def reader_files(log: Source) -> list[str]:
+def reader_files(source: Source) -> list[str]:
     """The queues and cursors in the directory of the partition, and the ones of this log in the directory above."""
-    own, above = map(readers_in, _directories(log))
-    others = set(os.listdir(_directories(log)[1])) - {str(log.topic_partition)} if above else ()
+    own, above = map(readers_in, _directories(source))
+    others = set(os.listdir(_directories(source)[1])) - {str(source.topic_partition)} if above else ()
     return sorted(own + [path for path in above if os.fsdecode(first_words(path)[-1]) not in others])
 
 
@@ -118,8 +120,8 @@ def _is_reader(file: os.DirEntry[str], opened: set[str]) -> bool:
     return False
 
 
-def _directories(log: Source) -> tuple[str, str]:
-    return os.path.realpath(log.path), os.path.realpath(os.path.dirname(log.path))
+def _directories(source: Source) -> tuple[str, str]:
+    return os.path.realpath(source.path), os.path.realpath(os.path.dirname(source.path))
 
 
 def first_words(path: str) -> list[bytes]:
@@ -141,54 +143,54 @@ def _name_or_path(reader: object) -> str:
     return reader
 
 
-def _need_of(log: Source, path: str) -> Need:
+def _need_of(source: Source, path: str) -> Need:
     if first_words(path)[0] == QUEUE_MAGIC:
-        queue = read_queue(path, log).without_lost_records()
+        queue = read_queue(path, source).without_lost_records()
         queue.check_log()
         return Need(path, queue.deliveries.start_offset, sorted(queue.failed))
-    if (commit := CursorFile(path, log.topic_partition).read()) is None:
+    if (commit := CursorFile(path, source.topic_partition).read()) is None:
         return Need(path, 0, has_committed=False)
-    return Need(path, check_commit(log, commit).offset)
+    return Need(path, check_commit(source, commit).offset)
 
 
-def first_unfinished_offset(log: Source) -> int:
+def first_unfinished_offset(source: Source) -> int:
     """The lowest one among the queues and cursors in the directory that can be read."""
-    offsets = [log.bounds()[1]]
-    for path in reader_files(log):
+    offsets = [source.bounds()[1]]
+    for path in reader_files(source):
         with suppress(OSError, KafkaError, QueueError, CursorError):
-            offsets.append(_need_of(log, path).unfinished_offset)
+            offsets.append(_need_of(source, path).unfinished_offset)
     return min(offsets)
 
 
-def kept_bytes(log: Source, failed_offset: int, unfinished_offset: int) -> int:
+def kept_bytes(source: Source, failed_offset: int, unfinished_offset: int) -> int:
     """The size of the finished records that a failed job keeps."""
-    first_offset = max(failed_offset, log.bounds()[0])
+    first_offset = max(failed_offset, source.bounds()[0])
     with suppress(OffsetOutOfRangeError, FileNotFoundError):  # Segments may be deleted meanwhile.
         if first_offset < unfinished_offset:
-            return max(0, log.bytes_from(first_offset) - log.bytes_from(unfinished_offset))
+            return max(0, source.bytes_from(first_offset) - source.bytes_from(unfinished_offset))
     return 0
 
 
-def describe_failed_jobs(log: Source, need: Need, size: int) -> str:
+def describe_failed_jobs(source: Source, need: Need, size: int) -> str:
     others = f", the first of {len(need.failed)}," if need.failed[1:] else ""
     return (
         f"{need.path}: the failed job at offset {need.failed[0]}{others} keeps {size} bytes of finished records from"
-        f" being deleted. {command_for(log, need.path, 'discard', '--failed')} gives up the failed jobs, so that"
+        f" being deleted. {command_for(source, need.path, 'discard', '--failed')} gives up the failed jobs, so that"
         " delete_finished can free them. With `retry` in place of `discard` they run again"
     )
 
 
-def _warn_of_failed_jobs(log: Source, needs: list[Need], least_bytes: int) -> None:
+def _warn_of_failed_jobs(source: Source, needs: list[Need], least_bytes: int) -> None:
     unfinished_offset = min(each.unfinished_offset for each in needs)
     for need in needs:
-        if need.failed and (size := kept_bytes(log, need.failed[0], unfinished_offset)) >= least_bytes:
-            _rarely.log((need.path, need.failed[0]), logging.WARNING, "%s", describe_failed_jobs(log, need, size))
+        if need.failed and (size := kept_bytes(source, need.failed[0], unfinished_offset)) >= least_bytes:
+            _rarely.log((need.path, need.failed[0]), logging.WARNING, "%s", describe_failed_jobs(source, need, size))
 
 
-def _warn_of_unused_cursors(log: Source, needs: list[Need], least_bytes: int) -> None:
+def _warn_of_unused_cursors(source: Source, needs: list[Need], least_bytes: int) -> None:
     unused = [each.path for each in needs if not each.has_committed]
-    offset = min((each.offset for each in needs if each.has_committed), default=log.bounds()[1])
-    if unused and (size := kept_bytes(log, 0, offset)) >= least_bytes:
+    offset = min((each.offset for each in needs if each.has_committed), default=source.bounds()[1])
+    if unused and (size := kept_bytes(source, 0, offset)) >= least_bytes:
         for path in unused:
             line = (
                 "%s: this cursor has never committed, and keeps %d bytes from being deleted. Delete the cursor if it"

@@ -30,8 +30,8 @@ class JobReader:
     _watch: TruncationWatch
     _piece: Iterator[Record]
 
-    def __init__(self, log: Source, file: QueueFile, settings: Settings) -> None:
-        self._log = log
+    def __init__(self, source: Source, file: QueueFile, settings: Settings) -> None:
+        self._source = source
         self._file = file
         self._settings = settings
         # The offset after the last record that was read, and that record's checksum. LOST during a read.
@@ -65,7 +65,7 @@ class JobReader:
         except OffsetOutOfRangeError, CorruptRecordError:
             pass  # The queue may have passed the deleted or damaged records, or not have reached the truncated ones.
         self.damaged_offset = end_offset
-        self._progress = progress_from(self._log, self._file.place, self._settings.isolation, follows=True)
+        self._progress = progress_from(self._source, self._file.place, self._settings.isolation, follows=True)
         self._file.check_log()
         self._file.check_recovery()
         assert self._progress.watch is not None
@@ -108,14 +108,14 @@ class JobReader:
     def _read(self) -> Record | None:
         while (record := next(self._piece, None)) is None and (piece := self._progress.next_piece()) is not None:
             self._piece = piece
-            if self._log.may_be_kafkas:  # Its writer may have been killed and started again.
+            if self._source.may_be_kafkas:  # Its writer may have been killed and started again.
                 self._file.check_recovery()
         return record
 
     def _check_batches(self, offset: int, until: int) -> None:
         """These offsets have no jobs. That is no loss if markers and aborted records have them."""
         while offset < until and not self._settings.skip_gaps:
-            batch = batch_from(self._log.fetch, offset)
+            batch = batch_from(self._source.fetch, offset)
             gap = range(offset, until if batch is None else min(until, batch.base_offset))
             if gap and not self.may_skip(gap):
                 raise self.gap_error(offset)
@@ -123,14 +123,14 @@ class JobReader:
 
     def may_skip(self, gap: range) -> bool:
         """True with `skip_gaps`, and if compaction has removed the records before the queue could protect them."""
-        log = self._log
+        source = self._source
         if self._settings.skip_gaps:
             return True
         if gap.stop > self._file.protected_offset:
             return False
         return (
-            gap.stop <= log.clean_offset()
-            or not judge_stored_gap(log.path, gap[-1], is_compacted=log.is_compacted() or None).is_damage
+            gap.stop <= source.clean_offset()
+            or not judge_stored_gap(source.path, gap[-1], is_compacted=source.is_compacted() or None).is_damage
         )
 
     def gap_error(self, offset: int) -> QueueError:
@@ -147,7 +147,7 @@ class JobReader:
         if offset <= end_offset:
             return
         self._check_batches(end_offset, offset)
-        passed = stored_at(self._log, offset - 1)
+        passed = stored_at(self._source, offset - 1)
         self._watch.check(offset)
         if passed is not None:
             self._file.store([last_record(passed.offset, checksum_of(passed), self._file.known_recovery_id)])

@@ -164,23 +164,23 @@ class Queue(Closable):
             logging.exception("job %d failed", job.offset)
     """
 
-    def __init__(self, log: Source, path: str, clock: Clock, settings: Settings) -> None:
-        log.isolate(settings.isolation)
+    def __init__(self, source: Source, path: str, clock: Clock, settings: Settings) -> None:
+        source.isolate(settings.isolation)
         self.path = path
         """The file in which the queue stores the state of its jobs."""
-        self._log = log
+        self._source = source
         self._clock = clock
         self._settings = settings
-        self._counter = Counter(log, settings.isolation)
+        self._counter = Counter(source, settings.isolation)
         self._is_stopped = False
-        self._recurring = RecurringJobs(log, clock)
+        self._recurring = RecurringJobs(source, clock)
         self._become_worker()
-        if log.survives_forks:
+        if source.survives_forks:
             _inherited.add(self)
 
     def _become_worker(self) -> None:
-        self._file = QueueFile(self.path, self._log, self._settings.new_deliveries)
-        self._dispenser = Dispenser(self._log, self._file, self._clock, self._settings)
+        self._file = QueueFile(self.path, self._source, self._settings.new_deliveries)
+        self._dispenser = Dispenser(self._source, self._file, self._clock, self._settings)
         self._recurring.forked()
 
     def _open(self) -> Self:
@@ -196,7 +196,7 @@ class Queue(Closable):
             return self._file.run(function, *arguments)
 
     def __repr__(self) -> str:
-        return f"<Queue of {self._log.topic_partition} in {self.path!r}>"
+        return f"<Queue of {self._source.topic_partition} in {self.path!r}>"
 
     @property
     def offset(self) -> int:
@@ -217,16 +217,16 @@ class Queue(Closable):
             return job
         deadline = float("inf") if wait_s is None else monotonic() + wait_s
         while not self._is_stopped:
-            end_offset = self._log.bounds()[1]
+            end_offset = self._source.bounds()[1]
             if (job := self._take_now()) is not None or (left_s := deadline - monotonic()) <= 0:
                 return job
-            self._log.wait(end_offset, min(left_s, POLL_S), None, None)
+            self._source.wait(end_offset, min(left_s, POLL_S), None, None)
         return None
 
     def _take_now(self, is_again: bool = False) -> Job | None:
         if self._is_stopped:
             return None
-        self._log.check_intact()
+        self._source.check_intact()
         try:
             delivery = self._file.run(self._dispenser.take)  # without the time of a call of `_run`
         except RecoveryPendingError as error:
@@ -285,8 +285,8 @@ class Queue(Closable):
         """Returns the jobs that were rejected or have used up their deliveries, sorted by offset."""
         jobs = []
         for change, error in self._run(self._dispenser.failed):
-            with naming_repair(self._log):
-                record = stored_at(self._log, change.first_offset)
+            with naming_repair(self._source):
+                record = stored_at(self._source, change.first_offset)
             jobs.append(job := FailedJob(change.first_offset, change.count, change.cause == REJECT, record))
             job.error = error
         return jobs
@@ -320,7 +320,7 @@ class Queue(Closable):
 
     def skip_deleted(self) -> None:
         """Gives up the waiting, delayed and failed jobs whose records were deleted from the start of the log."""
-        self._log.check_intact()
+        self._source.check_intact()
         self._file.run(self._dispenser.skip_deleted)
         self._file.sync()
 
@@ -340,7 +340,7 @@ class Queue(Closable):
         Raises OffsetOutOfRangeError if `offset` is outside the log. Raises ValueError if a job is running more than
         100,000 offsets after `offset`, or if a transaction lies between `offset` and a running job.
         """
-        self._log.check_intact()
+        self._source.check_intact()
         self._file.run(self._dispenser.reset, offset)
         self._open()
 

@@ -52,12 +52,12 @@ class RecoveryPendingError(QueueError):
 class QueueFile(Guard, StoredQueue):
     """Except for `sync` and `close`, its methods are for a function that `run` calls."""
 
-    def __init__(self, path: str, log: Source, new_deliveries: Callable[[int], Deliveries]) -> None:
+    def __init__(self, path: str, source: Source, new_deliveries: Callable[[int], Deliveries]) -> None:
         self.worker = Worker(os.path.dirname(path))
         self.errors = ErrorFile(path)
-        StoredQueue.__init__(self, path, log, new_deliveries)
+        StoredQueue.__init__(self, path, source, new_deliveries)
         Guard.__init__(self, f"the queue {path}")
-        self.inner = log.read_lock
+        self.inner = source.read_lock
         self._syncing = threading.RLock()
         self._synced_writes = self._synced_loads = self._loads = 0
         self._long_wait = LongWait(self.name)
@@ -66,7 +66,7 @@ class QueueFile(Guard, StoredQueue):
         # A load replaces a file with a damaged header by an empty queue at this place. With None it raises an error.
         self.place_if_damaged: Place | None = None
         # The cleaner reads the queue's file if it finds it. Otherwise the queue holds an offset with a lock.
-        self._is_known_to_cleaner = os.path.dirname(path) == log.path and path.endswith(QUEUE_SUFFIX)
+        self._is_known_to_cleaner = os.path.dirname(path) == source.path and path.endswith(QUEUE_SUFFIX)
         self._hold: tuple[int, object] = -1, None
 
     @override
@@ -75,17 +75,17 @@ class QueueFile(Guard, StoredQueue):
 
     def check_recovery(self) -> None:
         """Raises RecoveryPendingError if the log has been recovered since the file was loaded."""
-        if last_recovery_id(self._log) != self.known_recovery_id:
+        if last_recovery_id(self._source) != self.known_recovery_id:
             raise RecoveryPendingError(f"{self.name}: the log has just been recovered, so repeat the call")
 
     @property
     def awaits_recovery(self) -> bool:
-        return awaits_recovery(self._log, self.recovery_id, self.deliveries.end_offset)
+        return awaits_recovery(self._source, self.recovery_id, self.deliveries.end_offset)
 
     def hold_compaction(self) -> None:
         """Moves the hold to the oldest unfinished job. An outdated hold only keeps more records."""
         if not self._is_known_to_cleaner and (offset := self.needed_offset) != self._hold[0]:
-            self._hold = offset, self._log.lock_jobs_from(offset)
+            self._hold = offset, self._source.lock_jobs_from(offset)
 
     def apply(self, changes: list[Change]) -> None:
         for change in changes:
@@ -104,16 +104,16 @@ class QueueFile(Guard, StoredQueue):
         if not stat.S_ISREG(status.st_mode):
             raise QueueError(f"{self.path} is not a regular file: see `ls -l {quote(self.path)}`")
         with suppress(ClosedError):  # A job may end after its log is closed.
-            self._log.check_in_place()
+            self._source.check_in_place()
         self.errors.close()
         self.worker.appear()
         self._loads += 1
-        self.known_recovery_id = last_recovery_id(self._log, may_begin=True)
+        self.known_recovery_id = last_recovery_id(self._source, may_begin=True)
         # A full disk or a kill in `_overwrite` may leave a new file with a few zeros.
         if status.st_size < MAX_HEADER_BYTES and not any(self.read(status.st_size)):
-            self._log.check_intact()
+            self._source.check_intact()
             self._warn_of_similar_name()
-            self.rewrite([], Place(self._log.bounds()[0]), is_reset=True)
+            self.rewrite([], Place(self._source.bounds()[0]), is_reset=True)
             return
         try:
             is_whole = self.parse(self.read(MAX_HEADER_BYTES), lambda: self.read(status.st_size))
@@ -136,7 +136,7 @@ class QueueFile(Guard, StoredQueue):
     def _forget_lost_records(self) -> None:
         if (offset := self.lost_offset()) is not None:
             warn_of_power_cut(logger, "queue", self.path, offset, self.deliveries.end_offset)
-            self.rewrite(self.changes_below(offset), place_at(self._log, offset), is_reset=True)
+            self.rewrite(self.changes_below(offset), place_at(self._source, offset), is_reset=True)
 
     def _warn_of_similar_name(self) -> None:
         directory, name = os.path.split(self.path)
@@ -168,7 +168,7 @@ class QueueFile(Guard, StoredQueue):
 
     def rewrite(self, changes: list[Change], place: Place, *, is_reset: bool = False) -> None:
         """Replaces the file durably. All other jobs below the place are finished. The call of `run` has to end then."""
-        snapshot = self._snapshot(changes, place, last_recovery_id(self._log) if is_reset else None)
+        snapshot = self._snapshot(changes, place, last_recovery_id(self._source) if is_reset else None)
         try:
             self._replace(snapshot.padded)
         except OSError as error:

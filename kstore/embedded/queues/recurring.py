@@ -46,8 +46,8 @@ class Runs(Protocol):
 class RecurringJobs:
     """Threads may share it, because the conditional put decides each race."""
 
-    def __init__(self, log: Source, clock: Clock) -> None:
-        self._log = log
+    def __init__(self, source: Source, clock: Clock) -> None:
+        self._source = source
         self._clock = clock
         self.jobs: dict[str, RecurringJob] = {}
         self._table: Table | None = None
@@ -57,9 +57,9 @@ class RecurringJobs:
 
     def add(self, name: str, period_ms: int, value: bytes, runs: Runs) -> None:
         """Raises ValueError, and the errors of `Table.put`."""
-        if self._log.leader_epoch() is None:
-            raise ValueError(f"every() needs a log that is open for writing, but {self._log.path} is read-only")
-        if 0 <= (retention_ms := self._log.retention_ms()) < period_ms:
+        if self._source.leader_epoch() is None:
+            raise ValueError(f"every() needs a log that is open for writing, but {self._source.path} is read-only")
+        if 0 <= (retention_ms := self._source.retention_ms()) < period_ms:
             raise ValueError(f"retention_ms={retention_ms} would delete the next run within a period of {period_ms} ms")
         job = RecurringJob(KEY_PREFIX + name, period_ms, value)
         try:
@@ -81,11 +81,11 @@ class RecurringJobs:
     def _warn(self, job: RecurringJob, error: Exception) -> None:
         job.due_ms = 0
         line = "%s: the next run of %s is not appended yet: %s"
-        _rarely.log((self._log.path, job.key), logging.WARNING, line, self._log.path, job.key, error)
+        _rarely.log((self._source.path, job.key), logging.WARNING, line, self._source.path, job.key, error)
 
     def _schedule(self, job: RecurringJob, runs: Runs) -> None:
         if (table := self._table) is None:
-            table = self._table = Table(self._log)
+            table = self._table = Table(self._source)
         latest = table.latest(job.key)
         now_ms = int(self._clock.now_ms())
         job.due_ms = 0 if latest is None else not_before_ms(latest)

@@ -33,13 +33,13 @@ class Reset(NamedTuple):
 
 def plan_reset(
     queue: StoredQueue,
-    log: Source,
+    source: Source,
     offset: int,
     running: Mapping[int, Change],
     lost_offset: int | None,
 ) -> Reset:
     """From `lost_offset` on, the log may have other records than the queue has read. Raises ValueError."""
-    start_offset, read_offset = log.bounds()[0], queue.deliveries.end_offset
+    start_offset, read_offset = source.bounds()[0], queue.deliveries.end_offset
     changes, skipped, kept = [], max(0, offset - max(start_offset, read_offset)), 0
     for change in queue.changes_below(offset):
         if change.state == ARCHIVED:
@@ -62,9 +62,9 @@ def plan_reset(
             " for this reset"
         )
     if later:
-        if (found := find_transaction(log, offset, later[-1])) is not None:
+        if (found := find_transaction(source, offset, later[-1])) is not None:
             raise ValueError(f"a job is running after the transaction at offset {found}: stop the workers first")
-        records = Progress(log, offset, end_offset, None).records()
+        records = Progress(source, offset, end_offset, None).records()
         jobs = {each.offset: undelivered(each) for each in records} | {each: running[each] for each in later}
         changes += merged(jobs[each] for each in sorted(jobs))
-    return Reset(changes, place_at(log, end_offset), later, skipped, kept)
+    return Reset(changes, place_at(source, end_offset), later, skipped, kept)

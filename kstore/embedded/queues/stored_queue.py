@@ -44,10 +44,10 @@ class DamagedHeaderError(QueueError):
 
 
 class StoredQueue(ChangeFile):
-    def __init__(self, path: str, log: Source, new_deliveries: Callable[[int], Deliveries]) -> None:
+    def __init__(self, path: str, source: Source, new_deliveries: Callable[[int], Deliveries]) -> None:
         ChangeFile.__init__(self, path)
-        self._log = log
-        self._log_name = str(log.topic_partition).encode()
+        self._source = source
+        self._log_name = str(source.topic_partition).encode()
         self._new_deliveries = new_deliveries
         self._header_size = 0
         self._needed_offset = -1
@@ -65,7 +65,7 @@ class StoredQueue(ChangeFile):
         if header[2] != self._log_name:
             raise QueueError(
                 f"{self.path} is a queue of {header[2].decode()}, not of {self._log_name.decode()}: choose another"
-                f" file. `kstore log queues {quote(self._log.path)}` lists the queues of this log"
+                f" file. `kstore log queues {quote(self._source.path)}` lists the queues of this log"
             )
         self._header_size, self._needed_offset = header.end(), -1
         content = read_all()
@@ -75,7 +75,7 @@ class StoredQueue(ChangeFile):
         return is_whole
 
     def command(self, verb: str, options: str) -> str:
-        return command_for(self._log, self.path, verb, options)
+        return command_for(self._source, self.path, verb, options)
 
     @property
     def needed_offset(self) -> int:
@@ -94,34 +94,34 @@ class StoredQueue(ChangeFile):
 
     def check_log(self) -> None:
         """Raises OffsetOutOfRangeError if the log does not continue at `place`."""
-        place, start_offset = self.place, self._log.bounds()[0]
+        place, start_offset = self.place, self._source.bounds()[0]
         # If compaction has removed the last record, an earlier one may still show a truncation.
-        if place.record_offset >= start_offset and readable_at(self._log, place.record_offset) is None:
-            known = (each for each in reversed(self.earlier_places()) if readable_at(self._log, each.record_offset))
+        if place.record_offset >= start_offset and readable_at(self._source, place.record_offset) is None:
+            known = (each for each in reversed(self.earlier_places()) if readable_at(self._source, each.record_offset))
             place = next(known, place)._replace(offset=place.offset)
-        check_place(self._log, place)
+        check_place(self._source, place)
 
     def last_known_offset(self) -> int:
         """The offset after the last record that is as the queue has read it, or the start of the log."""
         for place in reversed(self.earlier_places()):
-            record = readable_at(self._log, place.record_offset)
+            record = readable_at(self._source, place.record_offset)
             if record is not None and checksum_of(record) == place.record_checksum:
                 return min(place.offset, self.deliveries.end_offset)
-        return self._log.bounds()[0]
+        return self._source.bounds()[0]
 
     def is_unfinished(self, offset: int) -> bool:
         """True also for an offset that no worker has read yet."""
         if offset >= self.deliveries.end_offset:
-            return offset in range(*self._log.bounds())
+            return offset in range(*self._source.bounds())
         return self.deliveries.status_of(offset) is not None
 
     def lost_offset(self) -> int | None:
         """The offset from which a power cut has removed records that this queue has read. Raises as a read does."""
-        offset = lost_offset_of(self._log, self.recovery_id, self.deliveries.end_offset)
+        offset = lost_offset_of(self._source, self.recovery_id, self.deliveries.end_offset)
         if offset is None:
             return None
         kept = [each for each in self.earlier_places() if each.offset <= offset]
-        return None if kept and is_replaced(self._log, kept[-1]) else offset
+        return None if kept and is_replaced(self._source, kept[-1]) else offset
 
     def changes_below(self, offset: int) -> list[Change]:
         """The unfinished and the failed jobs, by offset."""
@@ -136,7 +136,7 @@ class StoredQueue(ChangeFile):
         start_offset = changes[0].first_offset if changes else place.offset
         if changes and changes[-1].last_offset < place.offset - 1:
             changes = [*changes, Change(place.offset - 1, place.offset - 1, ACKNOWLEDGED)]
-        earlier = [each for each in self._landmarks(place) if not (is_reset and is_replaced(self._log, each))]
+        earlier = [each for each in self._landmarks(place) if not (is_reset and is_replaced(self._source, each))]
         recovery_id = self.recovery_id if new_recovery_id is None else new_recovery_id
         first, *places = (last_record(at.record_offset, at.record_checksum, recovery_id) for at in (*earlier, place))
         protected = self._sealed_end() if is_reset or self.protected_offset == LONG_MAX else self.protected_offset
@@ -149,7 +149,7 @@ class StoredQueue(ChangeFile):
     def _sealed_end(self) -> int:
         """The end of the records that a compaction may have reached, even if it is still running."""
         with suppress(OSError):  # A job may end after its log is deleted.
-            return max([0, *(offset_of(name) for name in os.listdir(self._log.path) if name.endswith(LOG_SUFFIX))])
+            return max([0, *(offset_of(name) for name in os.listdir(self._source.path) if name.endswith(LOG_SUFFIX))])
         return LONG_MAX
 
     def _landmarks(self, place: Place) -> list[Place]:
@@ -188,16 +188,16 @@ class QueueCopy(StoredQueue):
 
     def cut_at(self, offset: int) -> None:
         """Forgets the jobs from `offset` on."""
-        self.take_in(self._snapshot(self.changes_below(offset), place_at(self._log, offset), NO_RECOVERY).padded)
+        self.take_in(self._snapshot(self.changes_below(offset), place_at(self._source, offset), NO_RECOVERY).padded)
 
 
-def read_queue(path: str, log: Source, *, may_be_cut: bool = False) -> QueueCopy:
+def read_queue(path: str, source: Source, *, may_be_cut: bool = False) -> QueueCopy:
     """Reads a file that workers may be using, and holds up none of them. Raises QueueError, OSError.
 
     With `may_be_cut` a damaged entry ends the state, as it does for a worker.
     """
     # The rules of the workers are not stored, and no decision is made here.
-    copy = QueueCopy(path, log, partial(Deliveries, max_deliveries=1))  # type: ignore[abstract]
+    copy = QueueCopy(path, source, partial(Deliveries, max_deliveries=1))  # type: ignore[abstract]
     for _ in range(READS):
         with open(path, "rb") as file:
             content = file.read()

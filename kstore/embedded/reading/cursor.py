@@ -36,17 +36,17 @@ logger = logging.getLogger(__name__)
 _rarely = RateLimitedLogger(logger, seconds=60)
 
 
-def check_commit(log: Source, commit: Commit) -> Place:
+def check_commit(source: Source, commit: Commit) -> Place:
     """Returns the `current_place`. Raises OffsetOutOfRangeError if the log does not continue there."""
-    check_place(log, place := current_place(log, commit))
-    check_losses(log, commit.recovery_id, place)
+    check_place(source, place := current_place(source, commit))
+    check_losses(source, commit.recovery_id, place)
     return place
 
 
-def current_place(log: Source, commit: Commit) -> Place:
+def current_place(source: Source, commit: Commit) -> Place:
     """The place at which a cursor continues. After a power cut it may lie before the committed one."""
-    offset = lost_offset_of(log, commit.recovery_id, commit.place.offset)
-    return commit.place if offset is None else place_at(log, offset)
+    offset = lost_offset_of(source, commit.recovery_id, commit.place.offset)
+    return commit.place if offset is None else place_at(source, offset)
 
 
 class Cursor:
@@ -58,12 +58,12 @@ class Cursor:
         cursor.commit()
     """
 
-    def __init__(self, log: Source, path: str) -> None:
-        self._log = log
+    def __init__(self, source: Source, path: str) -> None:
+        self._source = source
         self.path = path
         """The file in which the cursor stores its commits."""
-        self._file = CursorFile(path, log.topic_partition, log.check_in_place)
-        self._missed = MissedTombstones(log, path)
+        self._file = CursorFile(path, source.topic_partition, source.check_in_place)
+        self._missed = MissedTombstones(source, path)
         # The last record that was delivered or passed, and the offset to commit.
         self._record: Record | None = None
         self._next_offset: int | None = None
@@ -76,23 +76,23 @@ class Cursor:
         self._read_recovery_id = NO_RECOVERY
         # True if the log may have been truncated since `_recovery_id`, or recovered by the writer of a read-only log.
         self._may_be_recovered = False
-        self._truncations = log.truncation_count()
+        self._truncations = source.truncation_count()
         # True while a read-only log is as a power cut has left it, and ends before the committed place.
         self._is_ahead = False
 
     def _open(self) -> Cursor:
         with suppress(KstoreError):  # A read reports the error.
-            self._log.check_intact()
+            self._source.check_intact()
             self._file.reserve()
         return self
 
     def __repr__(self) -> str:
-        return f"<Cursor of {self._log.topic_partition} in {self.path!r}>"
+        return f"<Cursor of {self._source.topic_partition} in {self.path!r}>"
 
     @property
     def offset(self) -> int:
         """The offset at which the next `read` or `follow` begins. A new cursor is at the start of the log."""
-        return current_place(self._log, self._committed()).offset
+        return current_place(self._source, self._committed()).offset
 
     def read(self, *, limit: int | None = None, isolation: Isolation = READ_COMMITTED) -> Iterator[Record]:
         """Iterates over the records from the last commit to the current end of the log. It stops after `limit` records.
@@ -131,22 +131,22 @@ class Cursor:
 
         The change is durable. Raises OffsetOutOfRangeError if `offset` is outside the log.
         """
-        offset, _ = self._log.checked_range(offset, None)
+        offset, _ = self._source.checked_range(offset, None)
         self._missed.on_start(is_new=True)
         self._recovery_id = None
-        self._store(place_at(self._log, offset), flush=True)
+        self._store(place_at(self._source, offset), flush=True)
         self._record = self._next_offset = None
 
     # --- the file ---
 
     def _committed(self) -> Commit:
-        self._log.check_open()
-        return self._file.read() or Commit(Place(self._log.bounds()[0]))
+        self._source.check_open()
+        return self._file.read() or Commit(Place(self._source.bounds()[0]))
 
     def _store(self, place: Place, *, flush: bool, wait: bool = True) -> None:
         """Without `wait` it raises NotCachedError and stores nothing if it would wait for the disk."""
         progress = self._progress()
-        if progress is None or not progress.has_record_at(place.offset) or not self._log.is_intact():
+        if progress is None or not progress.has_record_at(place.offset) or not self._source.is_intact():
             place = self._pass_markers(place, wait)
             self._note_possible_recovery()
         if (recovery_id := self._recovery_id) is None or self._may_be_recovered:
@@ -155,8 +155,8 @@ class Cursor:
         self._missed.on_commit(place.offset, wait)
 
     def _note_possible_recovery(self) -> None:
-        truncations = self._log.truncation_count()
-        if self._log.may_be_kafkas or truncations != self._truncations:
+        truncations = self._source.truncation_count()
+        if self._source.may_be_kafkas or truncations != self._truncations:
             self._may_be_recovered, self._truncations = True, truncations
 
     def _recovery_id_for(self, place: Place, wait: bool) -> int:
@@ -165,11 +165,11 @@ class Cursor:
         if not wait:
             raise NotCachedError("the recoveries of the log may have to be read from the disk")
         self._may_be_recovered = False
-        last_id = last_recovery_id(self._log, may_begin=True)
+        last_id = last_recovery_id(self._source, may_begin=True)
         if self._recovery_id is not None and self._recovery_id != last_id:
             try:
-                check_place(self._log, place)
-                check_losses(self._log, self._recovery_id, place)
+                check_place(self._source, place)
+                check_losses(self._source, self._recovery_id, place)
             except OffsetOutOfRangeError:
                 self._may_be_recovered = True
                 return self._recovery_id
@@ -182,7 +182,7 @@ class Cursor:
             if self._is_cached_marker(place.offset):
                 raise NotCachedError("transaction markers may have to be read from the disk")
             return place
-        while (marker := marker_at(self._log, place.offset)) is not None and not is_replaced(self._log, place):
+        while (marker := marker_at(self._source, place.offset)) is not None and not is_replaced(self._source, place):
             place = place_after(marker, marker.offset + 1)
         return place
 
@@ -190,34 +190,34 @@ class Cursor:
         """Raises CursorError if the log does not continue at the committed place."""
         try:
             place = self._resume()
-            progress = progress_from(self._log, place, isolation, follows=follows)
+            progress = progress_from(self._source, place, isolation, follows=follows)
         except OffsetOutOfRangeError as error:
             raise self._lost_place(error) from None
-        self._missed.on_start(is_new=place.record_offset < 0 and place.offset == self._log.bounds()[0])
+        self._missed.on_start(is_new=place.record_offset < 0 and place.offset == self._source.bounds()[0])
         progress.on_read, progress.on_gap = self._on_read, self._on_gap
         return place, progress
 
     def _resume(self) -> Place:
         """The committed place, or the end of the log that a power cut has left."""
-        log, commit = self._log, self._committed()
-        if log.survives_forks:
-            log.bounds()  # The first use of a shared log in a forked child may recover it.
-        last_id = last_recovery_id(log, may_begin=True)
-        place = commit.place if commit.recovery_id == last_id else current_place(log, commit)
-        if commit.recovery_id != last_id and place is commit.place and place.offset <= log.bounds()[1]:
-            check_commit(log, commit)
+        source, commit = self._source, self._committed()
+        if source.survives_forks:
+            source.bounds()  # The first use of a shared log in a forked child may recover it.
+        last_id = last_recovery_id(source, may_begin=True)
+        place = commit.place if commit.recovery_id == last_id else current_place(source, commit)
+        if commit.recovery_id != last_id and place is commit.place and place.offset <= source.bounds()[1]:
+            check_commit(source, commit)
         self._recovery_id, self._read_recovery_id, self._is_ahead = last_id, last_id, False
         if place is not commit.place:
             warn_of_power_cut(logger, "cursor", self.path, place.offset, commit.place.offset)
             with suppress(OSError):  # Without this write the next read finds the same place again.
                 self._file.write(place, last_id, False, True)
-        elif log.may_be_kafkas and place.offset > (end_offset := log.bounds()[1]):
-            if awaits_recovery(log, commit.recovery_id, place.offset):
+        elif source.may_be_kafkas and place.offset > (end_offset := source.bounds()[1]):
+            if awaits_recovery(source, commit.recovery_id, place.offset):
                 line = "%s is ahead of %s, as after a power cut. It continues when a writer has opened the log"
-                _rarely.log(self.path, logging.WARNING, line, self.path, log.topic_partition)
+                _rarely.log(self.path, logging.WARNING, line, self.path, source.topic_partition)
                 self._is_ahead = True
                 return Place(end_offset)
-            if last_recovery_id(log) != last_id:
+            if last_recovery_id(source) != last_id:
                 return self._resume()
         return place
 
@@ -225,24 +225,24 @@ class Cursor:
         if self._is_ahead and (self._resume().offset != offset or self._is_ahead):
             raise OffsetOutOfRangeError(f"the log was recovered, but not at offset {offset}, where this read had begun")
         self._note_possible_recovery()
-        if self._log.may_be_kafkas and (last_id := last_recovery_id(self._log)) != self._read_recovery_id:
+        if self._source.may_be_kafkas and (last_id := last_recovery_id(self._source)) != self._read_recovery_id:
             place = self._started_at if self._record is None else place_after(self._record, offset)
-            check_losses(self._log, self._read_recovery_id, place)
+            check_losses(self._source, self._read_recovery_id, place)
             self._read_recovery_id = last_id
         self._missed.check(offset, wait)
 
     def _on_gap(self, missing: range, wait: bool) -> None:
         """Raises CursorError unless something points to compaction. The log itself warns of such a gap."""
-        log = self._log
-        if missing.stop <= log.clean_offset():
+        source = self._source
+        if missing.stop <= source.clean_offset():
             return
         if not wait:
             raise NotCachedError("the notes of the cleaner may have to be read from the disk")
-        gap = judge_stored_gap(log.path, missing[-1], is_compacted=log.is_compacted() or None)
+        gap = judge_stored_gap(source.path, missing[-1], is_compacted=source.is_compacted() or None)
         if gap in (Gap.LOST, Gap.UNEXPLAINED):
-            seek = command_for(log, self.path, "seek", f"--to {missing.stop}")
+            seek = command_for(source, self.path, "seek", f"--to {missing.stop}")
             raise blocked(
-                f"the cursor {self.path} would skip records. {gap_warning(log.path, missing)}",
+                f"the cursor {self.path} would skip records. {gap_warning(source.path, missing)}",
                 missing.stop,
                 f"To continue without them, call cursor.reset({missing.stop}), or run {seek}",
             )
@@ -251,29 +251,29 @@ class Cursor:
         """Raises the CursorError that a read would raise, and changes no file."""
         commit = self._committed()
         try:
-            if not awaits_recovery(self._log, commit.recovery_id, commit.place.offset):
-                check_commit(self._log, commit)
+            if not awaits_recovery(self._source, commit.recovery_id, commit.place.offset):
+                check_commit(self._source, commit)
         except OffsetOutOfRangeError as error:
             raise self._lost_place(error) from None
 
     def _is_cached_marker(self, offset: int) -> bool:
         try:
-            return self._log.is_marker(offset, wait=False)
+            return self._source.is_marker(offset, wait=False)
         except OffsetOutOfRangeError:
             return False
 
     def _lost_place(self, error: OffsetOutOfRangeError) -> CursorError:
-        log, offset = self._log, self._log.bounds()[0]
+        source, offset = self._source, self._source.bounds()[0]
         if isinstance(error, LogTruncatedError):
             offset = error.offset
         elif (commit := self._file.read()) is not None:
-            losses = losses_since(log.recoveries(), commit.recovery_id, commit.place.offset)
+            losses = losses_since(source.recoveries(), commit.recovery_id, commit.place.offset)
             offset = max(offset, min((each.end_offset for each in losses), default=0))
         return blocked(
-            f"the cursor {self.path} has lost its place in {log.topic_partition}: {error}",
+            f"the cursor {self.path} has lost its place in {source.topic_partition}: {error}",
             offset,
             f"Call cursor.reset() to continue at the start of the log. cursor.reset({offset}) skips no record that"
-            f" still exists, and neither does {command_for(log, self.path, 'seek', f'--to {offset}')}",
+            f" still exists, and neither does {command_for(source, self.path, 'seek', f'--to {offset}')}",
         )
 
     # --- delivered records ---
@@ -299,7 +299,7 @@ class Cursor:
         """Passes the markers and aborted records after the last delivered one."""
         if progress.offset == (self._started_at.offset if self._next_offset is None else self._next_offset):
             return
-        passed = stored_at(self._log, progress.offset - 1)
+        passed = stored_at(self._source, progress.offset - 1)
         assert progress.watch is not None
         progress.watch.check(progress.offset)
         self._record, self._next_offset = passed or self._record, progress.offset

@@ -20,8 +20,8 @@ from kstore.log.storage.directory import KNOWN_SUFFIX
 class MissedTombstones:
     """Without `wait` its methods raise NotCachedError instead of reading records or writing a file."""
 
-    def __init__(self, log: Source, cursor_path: str) -> None:
-        self._log = log
+    def __init__(self, source: Source, cursor_path: str) -> None:
+        self._source = source
         self._cursor_path = cursor_path
         self._path = cursor_path + KNOWN_SUFFIX
         self._known_offset = self._stored_offset = -1
@@ -30,22 +30,22 @@ class MissedTombstones:
         """`is_new` says that the cursor has read nothing, or that the program has chosen its place."""
         self._stored_offset = _offset_in(self._path)
         if is_new:
-            self._known_offset = max(self._log.clean_offset(), removed_offset(self._log) + 1)
+            self._known_offset = max(self._source.clean_offset(), removed_offset(self._source) + 1)
         else:
             # A truncation may have lowered the end.
-            self._known_offset = min(max(self._known_offset, self._stored_offset), self._log.bounds()[1])
+            self._known_offset = min(max(self._known_offset, self._stored_offset), self._source.bounds()[1])
 
     def check(self, offset: int, wait: bool) -> None:
         """To be called after the log was read from `offset` on. Raises CursorError."""
-        removed = removed_offset(self._log)
+        removed = removed_offset(self._source)
         if removed < max(offset, self._known_offset):
             return
         if not wait:
             raise NotCachedError("the offset of a tombstone may have to be read from the disk")
-        record = stored_at(self._log, removed)
-        if removed >= self._log.bounds()[1] or (record is not None and record.value is not None):
+        record = stored_at(self._source, removed)
+        if removed >= self._source.bounds()[1] or (record is not None and record.value is not None):
             return  # The offset is from before a truncation.
-        seek = command_for(self._log, self._cursor_path, "seek", f"--to {offset}")
+        seek = command_for(self._source, self._cursor_path, "seek", f"--to {offset}")
         raise blocked(
             f"the cursor {self._cursor_path} has missed tombstones that compaction has removed, between the offsets"
             f" {offset} and {removed}",
@@ -69,9 +69,9 @@ class MissedTombstones:
         self._stored_offset = wanted
 
 
-def removed_offset(log: Source) -> int:
+def removed_offset(source: Source) -> int:
     """The highest offset of a tombstone that compaction has removed, or -1."""
-    return _offset_in(f"{log.path}/{REMOVED_TOMBSTONE_FILE}")
+    return _offset_in(f"{source.path}/{REMOVED_TOMBSTONE_FILE}")
 
 
 def _offset_in(path: str) -> int:

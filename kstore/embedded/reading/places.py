@@ -23,30 +23,30 @@ from kstore.log.recoveries import NO_RECOVERY, begin_recoveries, losses_since, l
 from kstore.log.storage.directory import shell_word
 
 
-def progress_from(log: Source, place: Place, isolation: Isolation, *, follows: bool) -> Progress:
+def progress_from(source: Source, place: Place, isolation: Isolation, *, follows: bool) -> Progress:
     """A reader that begins at the place. Raises as `check_place`."""
-    find_committed = log.isolate(isolation)
+    find_committed = source.isolate(isolation)
     # The watch comes first, so that it notices a truncation right after the check.
-    watch = log.truncation_watch(min(place.offset, log.bounds()[1]))
-    hold = None if follows else log.hold()
+    watch = source.truncation_watch(min(place.offset, source.bounds()[1]))
+    hold = None if follows else source.hold()
     try:
-        end_offset = check_place(log, place)
+        end_offset = check_place(source, place)
         until = None if follows else end_offset
-        return Progress(log, place.offset, until, find_committed, watch, hold, expects_no_transaction=True)
+        return Progress(source, place.offset, until, find_committed, watch, hold, expects_no_transaction=True)
     finally:
         del hold  # the traceback of an error would keep it
 
 
-def check_place(log: Source, place: Place) -> int:
+def check_place(source: Source, place: Place) -> int:
     """Returns the end offset of the log. Raises OffsetOutOfRangeError if the log does not continue at `place`."""
-    start_offset, end_offset = log.bounds()
+    start_offset, end_offset = source.bounds()
     if place.offset < start_offset:
         raise OffsetOutOfRangeError(f"the records from offset {place.offset} to {start_offset - 1} were deleted")
     if place.offset > end_offset:
         raise OffsetOutOfRangeError(
             f"it is at offset {place.offset}, but after a truncation or a power cut the log ends at {end_offset}"
         )
-    if is_replaced(log, place):
+    if is_replaced(source, place):
         raise OffsetOutOfRangeError(
             f"after a truncation or a power cut, offset {place.record_offset} has a different record than the one it"
             " has read"
@@ -54,35 +54,35 @@ def check_place(log: Source, place: Place) -> int:
     return end_offset
 
 
-def is_replaced(log: Source, place: Place) -> bool:
+def is_replaced(source: Source, place: Place) -> bool:
     """A record that is missing was deleted or compacted away, not replaced. A damaged one shows nothing."""
-    record = readable_at(log, place.record_offset)
+    record = readable_at(source, place.record_offset)
     return record is not None and checksum_of(record) != place.record_checksum
 
 
-def stored_at(log: Source, offset: int) -> Record | None:
+def stored_at(source: Source, offset: int) -> Record | None:
     """The record or the transaction marker with this offset."""
     try:
-        return log.record_at(offset) or marker_at(log, offset)
+        return source.record_at(offset) or marker_at(source, offset)
     except OffsetOutOfRangeError:
         return None
 
 
-def readable_at(log: Source, offset: int) -> Record | None:
+def readable_at(source: Source, offset: int) -> Record | None:
     """As `stored_at`, but None for a damaged record."""
     try:
-        return stored_at(log, offset)
+        return stored_at(source, offset)
     except CorruptRecordError:
         return None
 
 
-def place_at(log: Source, offset: int) -> Place:
-    return place_after(readable_at(log, offset - 1), offset)
+def place_at(source: Source, offset: int) -> Place:
+    return place_after(readable_at(source, offset - 1), offset)
 
 
-def marker_at(log: Source, offset: int) -> Record | None:
+def marker_at(source: Source, offset: int) -> Record | None:
     try:
-        batch = batch_from(log.fetch, offset) if log.is_marker(offset) else None
+        batch = batch_from(source.fetch, offset) if source.is_marker(offset) else None
     except OffsetOutOfRangeError:
         return None
     return next(batch.records(), None) if batch is not None and batch.is_crc_valid() else None
@@ -91,37 +91,37 @@ def marker_at(log: Source, offset: int) -> Record | None:
 # --- power cuts ---
 
 
-def last_recovery_id(log: Source, *, may_begin: bool = False) -> int:
+def last_recovery_id(source: Source, *, may_begin: bool = False) -> int:
     """With `may_begin`, a writable log that has no list of recoveries gets one."""
-    if not (recoveries := log.recoveries()) and may_begin:
+    if not (recoveries := source.recoveries()) and may_begin:
         with suppress(KstoreError, OSError):
-            if (epoch := log.leader_epoch()) is not None:
-                begin_recoveries(log.path, epoch)
-                recoveries = log.recoveries()
+            if (epoch := source.leader_epoch()) is not None:
+                begin_recoveries(source.path, epoch)
+                recoveries = source.recoveries()
     return recoveries[-1].id if recoveries else NO_RECOVERY
 
 
-def lost_offset_of(log: Source, recovery_id: int, end_offset: int) -> int | None:
+def lost_offset_of(source: Source, recovery_id: int, end_offset: int) -> int | None:
     """The offset from which power cuts have removed records that a reader has read. Raises as a read does."""
-    log.bounds()  # first, because the first use of a shared log in a forked child may recover it
-    return lost_offset(log.recoveries(), recovery_id, end_offset)
+    source.bounds()  # first, because the first use of a shared log in a forked child may recover it
+    return lost_offset(source.recoveries(), recovery_id, end_offset)
 
 
-def check_losses(log: Source, recovery_id: int, place: Place) -> None:
+def check_losses(source: Source, recovery_id: int, place: Place) -> None:
     """Raises LogTruncatedError if the log has been cut below `place` since that recovery, and compaction has removed
     the record that would show it."""
-    losses = losses_since(log.recoveries(), recovery_id, place.offset)
-    if losses and place.record_offset >= log.bounds()[0] and readable_at(log, place.record_offset) is None:
-        offset = max(log.bounds()[0], min(each.end_offset for each in losses))
-        raise truncated(log.topic_partition, place.offset, offset)
+    losses = losses_since(source.recoveries(), recovery_id, place.offset)
+    if losses and place.record_offset >= source.bounds()[0] and readable_at(source, place.record_offset) is None:
+        offset = max(source.bounds()[0], min(each.end_offset for each in losses))
+        raise truncated(source.topic_partition, place.offset, offset)
 
 
-def awaits_recovery(log: Source, recovery_id: int, end_offset: int) -> bool:
+def awaits_recovery(source: Source, recovery_id: int, end_offset: int) -> bool:
     """True if the log may still be as a power cut has left it. Only a read-only reader can see it in that state."""
-    if not log.may_be_kafkas or recovery_id == NO_RECOVERY or recovery_id != last_recovery_id(log):
+    if not source.may_be_kafkas or recovery_id == NO_RECOVERY or recovery_id != last_recovery_id(source):
         return False
-    is_closed = os.path.exists(os.path.join(os.path.dirname(log.path), CLEAN_SHUTDOWN_FILE))
-    return not is_closed and log.bounds()[1] < end_offset
+    is_closed = os.path.exists(os.path.join(os.path.dirname(source.path), CLEAN_SHUTDOWN_FILE))
+    return not is_closed and source.bounds()[1] < end_offset
 
 
 def warn_of_power_cut(logger: logging.Logger, kind: str, path: str, offset: int, old_offset: int) -> None:
@@ -132,9 +132,9 @@ def warn_of_power_cut(logger: logging.Logger, kind: str, path: str, offset: int,
 # --- messages ---
 
 
-def command_for(log: Source, path: str, verb: str, options: str) -> str:
+def command_for(source: Source, path: str, verb: str, options: str) -> str:
     """The command that a message names. `path` is the file of a queue, or for the verb "seek" that of a cursor."""
     (directory, name), suffix = os.path.split(path), ".cursor" if verb == "seek" else ".queue"
-    is_named = os.path.realpath(directory) == os.path.realpath(log.path) and name.endswith(suffix)
+    is_named = os.path.realpath(directory) == os.path.realpath(source.path) and name.endswith(suffix)
     reader = name.removesuffix(suffix) if is_named and not name.startswith("-") else path
-    return f"`kstore log {verb} {shell_word(log.path)} {shell_word(reader)} {options} --execute`"
+    return f"`kstore log {verb} {shell_word(source.path)} {shell_word(reader)} {options} --execute`"

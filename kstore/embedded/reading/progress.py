@@ -29,12 +29,12 @@ LARGEST_PIECE = 1024 * 1024
 LARGEST_EXPECTED_PIECE = 4 * 1024 * 1024
 
 
-def warn_if_compacted(log: Source, hold: ReadHold, end_offset: int) -> None:
+def warn_if_compacted(source: Source, hold: ReadHold, end_offset: int) -> None:
     """To be called at the end of a read."""
-    if log.clean_offset() > max(end_offset, hold.end_offset):
+    if source.clean_offset() > max(end_offset, hold.end_offset):
         logger.warning(
             "%s: keys may be missing, because the writer has compacted beyond the end of a read, end_offset=%d",
-            log.topic_partition,
+            source.topic_partition,
             end_offset,
         )
 
@@ -47,7 +47,7 @@ class Progress:
 
     def __init__(
         self,
-        log: Source,
+        source: Source,
         offset: int,
         until: int | None,
         find_committed: FindCommitted | None = None,
@@ -66,7 +66,7 @@ class Progress:
         log of another process, the reader may so miss that a transaction is open which began before `offset`. It then
         returns records outside of transactions earlier than a broker would.
         """
-        self.log = log
+        self.source = source
         self.find_committed = find_committed
         self.is_searching = find_committed is not None and not expects_no_transaction
         self.watch = watch
@@ -116,7 +116,7 @@ class Progress:
             if not self._skip_gap(wait):
                 break
         if self._hold is not None:
-            warn_if_compacted(self.log, self._hold, self._offset)
+            warn_if_compacted(self.source, self._hold, self._offset)
         self.release()
         return None
 
@@ -144,12 +144,12 @@ class Progress:
         self.watch.check(self.offset)
 
     def _wait(self, timeout_s: float | None) -> bool:
-        skips_search = self.log.reads_to_find_committed and not self.is_searching
-        return self.log.wait(self.offset, timeout_s, None if skips_search else self.find_committed, self.watch)
+        skips_search = self.source.reads_to_find_committed and not self.is_searching
+        return self.source.wait(self.offset, timeout_s, None if skips_search else self.find_committed, self.watch)
 
     def _look_further(self, wait: bool) -> bool:
         """Finds the next range of visible offsets. False if there is none."""
-        end_offset = self.log.bounds()[1] if self._until is None else self._until
+        end_offset = self.source.bounds()[1] if self._until is None else self._until
         if self._offset < end_offset:
             self._visible = self._find_visible(end_offset, wait)
         if self._offset < self._visible.end_offset:
@@ -161,7 +161,7 @@ class Progress:
         if self.find_committed is None:
             return VisibleRange(end_offset)
         if not self.is_searching:
-            return VisibleRange(min(end_offset, self.log.known_stable_end()))
+            return VisibleRange(min(end_offset, self.source.known_stable_end()))
         if not wait:
             raise NotCachedError("transactions may have to be read from the disk")
         return self.find_committed(self._offset, end_offset)
@@ -183,7 +183,7 @@ class Progress:
         return buffer
 
     def _read_once(self, wait: bool) -> bytes:
-        fetch = self.log.fetch if wait else self.log.fetch_cached
+        fetch = self.source.fetch if wait else self.source.fetch_cached
         size = self._piece_bytes
         if self._expected_bytes > 0:  # The header after the last batch is for the check of a gap.
             size = min(self._expected_bytes + HEADER_SIZE, LARGEST_EXPECTED_PIECE)
@@ -220,11 +220,11 @@ class Progress:
         False if the log was truncated instead, because new records will get these offsets.
         """
         end_offset = self._visible.end_offset
-        if self.log.bounds()[1] < end_offset:
+        if self.source.bounds()[1] < end_offset:
             self._visible = VisibleRange(self._offset)
             return False
         if not self._read(wait):
-            check_seam(self.log.fetch if wait else self.log.fetch_cached, self._offset)
+            check_seam(self.source.fetch if wait else self.source.fetch_cached, self._offset)
             self.on_gap(range(self._offset, end_offset), wait)
             self._offset = end_offset
         return True

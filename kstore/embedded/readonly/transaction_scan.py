@@ -39,8 +39,10 @@ class TransactionScan:
     producer snapshots in ascending order.
     """
 
-    def __init__(self, log: Source, directory: str, end_offset: int, list_snapshots: Callable[[], list[int]]) -> None:
-        self._log = log
+    def __init__(
+        self, source: Source, directory: str, end_offset: int, list_snapshots: Callable[[], list[int]]
+    ) -> None:
+        self._source = source
         self._list_snapshots = list_snapshots
         self._directory = directory
         self._end_offset = end_offset
@@ -53,7 +55,7 @@ class TransactionScan:
         try:
             state = self._scan(offset, min(until, offset + self._step))
         except OffsetOutOfRangeError:
-            if offset < self._log.bounds()[0]:
+            if offset < self._source.bounds()[0]:
                 raise
             return self.find_committed(offset, until)  # only older records were deleted meanwhile
         first_open = state.first_unstable_txn()
@@ -63,13 +65,13 @@ class TransactionScan:
 
     def stable_offset_before(self, offset: int) -> int:
         """An offset that is not above `offset` or any open transaction. It reads only a snapshot."""
-        state = self._load(offset, self._log.bounds()[0])
+        state = self._load(offset, self._source.bounds()[0])
         first_open = state.first_unstable_txn()
         return state.map_end_offset if first_open is None else first_open.first_offset
 
     def _scan(self, offset: int, until: int) -> ProducerState:
         """Reads on until the end of each transaction before `until` is known, or to the end of the log."""
-        start_offset, end_offset = self._log.bounds()
+        start_offset, end_offset = self._source.bounds()
         state = self._state
         if state is None or not start_offset <= state.map_end_offset <= end_offset:  # deleted or truncated
             state = self._state = self._load(offset, start_offset)
@@ -80,7 +82,7 @@ class TransactionScan:
         return state
 
     def _read_on(self, state: ProducerState, until: int, end_offset: int) -> None:
-        progress = Progress(self._log, state.map_end_offset, end_offset)
+        progress = Progress(self._source, state.map_end_offset, end_offset)
         for piece in progress.pieces():
             for batch in piece.batches(only_transactional=True):
                 self._add(state, batch)
@@ -92,7 +94,7 @@ class TransactionScan:
         state.map_end_offset = progress.offset
 
     def _load(self, offset: int, start_offset: int) -> ProducerState:
-        state = ProducerState(self._log.topic_partition, ReadonlyDirectory(self._directory), names=[])
+        state = ProducerState(self._source.topic_partition, ReadonlyDirectory(self._directory), names=[])
         state.snapshots.offsets += self._list_snapshots()
         state.load_before(offset, start_offset, now_ms=0)  # so that no producer has expired
         return state

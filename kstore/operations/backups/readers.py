@@ -25,31 +25,33 @@ def forget_lost_records(directory: str, name: TopicPartition, recoveries: Sequen
     """`directory` is the complete new copy, and `recoveries` are those of the source. Raises KstoreError, OSError."""
     if not recoveries:
         return
-    with closing(ReadonlySource(directory, name)) as log:
-        for path in reader_files(log):
-            if (changed := _without_lost_records(path, recoveries, log)) is not None:
+    with closing(ReadonlySource(directory, name)) as source:
+        for path in reader_files(source):
+            if (changed := _without_lost_records(path, recoveries, source)) is not None:
                 Path(path).write_bytes(changed)
                 DiskDirectory(os.path.dirname(path)).sync_file(os.path.basename(path))
 
 
-def _without_lost_records(path: str, recoveries: Sequence[Recovery], log: ReadonlySource) -> bytes | None:
+def _without_lost_records(path: str, recoveries: Sequence[Recovery], source: ReadonlySource) -> bytes | None:
     """None if the file needs no change."""
-    stored, name = Path(path).read_bytes(), str(log.topic_partition)
+    stored, name = Path(path).read_bytes(), str(source.topic_partition)
     if stored.split(b" ", 3)[2:3] != [name.encode()]:
         return None
     if stored.startswith(QUEUE_MAGIC):
-        queue = read_queue(path, log)
-        if (offset := _lost_offset(recoveries, log, queue.recovery_id, queue.deliveries.end_offset)) is None:
+        queue = read_queue(path, source)
+        if (offset := _lost_offset(recoveries, source, queue.recovery_id, queue.deliveries.end_offset)) is None:
             return None
         queue.cut_at(offset)
         return queue.content
     commit = parse_commit(stored, path, name)
-    if commit is None or (offset := _lost_offset(recoveries, log, commit.recovery_id, commit.place.offset)) is None:
+    if commit is None or (offset := _lost_offset(recoveries, source, commit.recovery_id, commit.place.offset)) is None:
         return None
-    return cursor_lines(name, *place_at(log, offset), NO_RECOVERY)
+    return cursor_lines(name, *place_at(source, offset), NO_RECOVERY)
 
 
-def _lost_offset(recoveries: Sequence[Recovery], log: ReadonlySource, recovery_id: int, end_offset: int) -> int | None:
+def _lost_offset(
+    recoveries: Sequence[Recovery], source: ReadonlySource, recovery_id: int, end_offset: int
+) -> int | None:
     """The end of the backup counts as one more crash, because the source may not have been recovered yet."""
-    own = recoveries[-1]._replace(id=-1, kind=Kind.CRASH, end_offset=log.bounds()[1])
+    own = recoveries[-1]._replace(id=-1, kind=Kind.CRASH, end_offset=source.bounds()[1])
     return lost_offset([*recoveries, own], recovery_id, end_offset)

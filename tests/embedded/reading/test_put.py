@@ -36,15 +36,15 @@ def log(request):
 
 def meanwhile(table, change) -> None:
     """Runs `change` once, after the next `put` has compared the key, and before it takes the lock of the appends."""
-    log, changes = table._log, [change]
-    append = log._source.conditional_append()
+    source, changes = table._source, [change]
+    append = source.conditional_append()
 
     def change_and_append(message, condition):
         while changes:
             changes.pop()()
         return append(message, condition)
 
-    log._source.conditional_append = lambda: change_and_append
+    source.conditional_append = lambda: change_and_append
 
 
 def test_key_is_created_changed_and_deleted(log):

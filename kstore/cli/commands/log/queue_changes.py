@@ -20,6 +20,7 @@ from kstore.embedded.queues.stored_queue import DamagedHeaderError, StoredQueue,
 from kstore.embedded.reading.cursor_file import Place
 from kstore.embedded.reading.isolation import READ_COMMITTED
 from kstore.embedded.reading.places import place_at, stored_at
+from kstore.embedded.reading.source import Source
 from kstore.embedded.readonly.log import ReadonlyLog
 from kstore.errors import OffsetOutOfRangeError
 
@@ -43,11 +44,11 @@ class QueueChange:
         advice = ", and move a cursor with `kstore log seek`"
         file = choose_file("queue", path, name, {each: name_of(each) for each in queues}, advice)
         self._file, self._executes, self._skips_gaps = file, executes, skips_gaps
-        self._log: ReadonlyLog = queues[self._file]
+        self._source: Source = queues[self._file]
 
     def select(self, kinds: Collection[str]) -> list[int]:
         """The offsets of the jobs that are "failed", "delayed" or "waiting"."""
-        queue, counter, now_ms = self._read(), Counter(self._log._source, READ_COMMITTED), SystemClock().now_ms()
+        queue, counter, now_ms = self._read(), Counter(self._source, READ_COMMITTED), SystemClock().now_ms()
         state, jobs = look_at(queue), set(queue.failed if "failed" in kinds else ())
         if "delayed" in kinds:
             jobs.update(job.offset for job in counter.delayed(state, now_ms))
@@ -61,7 +62,7 @@ class QueueChange:
         def objection(offset: int) -> str | None:
             if offset not in queue.failed and not awaits_retry(queue, offset):
                 return f"{self._file} has no failed job at offset {offset}, and none that waits for a retry"
-            if stored_at(self._log._source, offset) is None:
+            if stored_at(self._source, offset) is None:
                 return f"the record of the job at offset {offset} was deleted: discard the job"
             return None
 
@@ -96,7 +97,7 @@ class QueueChange:
 
         jobs = self._choose(queue, named, selected, objection)
         last = max(jobs, default=-1)
-        if (offset := find_transaction(self._log._source, queue.deliveries.end_offset, last)) is not None:
+        if (offset := find_transaction(self._source, queue.deliveries.end_offset, last)) is not None:
             raise CommandError(
                 f"no worker has read the transaction at offset {offset} yet: discard the job {last} once a worker has"
                 f" read it. If the job is delayed, use queue.discard({last})"
@@ -105,7 +106,7 @@ class QueueChange:
 
     def _is_job(self, queue: StoredQueue, offset: int) -> bool:
         is_listed = offset < queue.deliveries.end_offset
-        return is_listed or is_damaged(self._log._source, offset) or self._log._source.record_at(offset) is not None
+        return is_listed or is_damaged(self._source, offset) or self._source.record_at(offset) is not None
 
     def _choose(
         self,
@@ -115,7 +116,7 @@ class QueueChange:
         objection: Callable[[int], str | None],
     ) -> list[int]:
         """An objection to a single offset is an error. Ranges and selections leave such offsets out."""
-        jobs, end_offset = set(selected), max(self._log._source.bounds()[1], queue.deliveries.end_offset)
+        jobs, end_offset = set(selected), max(self._source.bounds()[1], queue.deliveries.end_offset)
         for offsets in named:
             if offsets.stop - offsets.start == 1 and (text := objection(offsets.start)):
                 raise CommandError(text)
@@ -124,26 +125,24 @@ class QueueChange:
 
     def discard_deleted(self) -> None:
         queue = self._read()
-        ranges = missing_ranges(queue, self._log._source, look_at(queue).running)
+        ranges = missing_ranges(queue, self._source, look_at(queue).running)
         text = f"give up {_jobs_text([each.start for each in ranges], sum(map(len, ranges)))}, whose records are gone"
         self._carry_out(Plan(text, lambda opened: opened._skip_missing()))
 
     def reset(self, target: int | str) -> None:
-        offset, end_offset = range_from(self._log, target)
+        offset, end_offset = range_from(self._source, target)
         text = f"turn all records from offset {offset} on into new jobs: {end_offset - offset} at present"
         try:
             queue = self._read()
         except DamagedHeaderError:
-            self._carry_out(
-                Plan(f"replace the damaged file, and {text}", Queue._open), place_at(self._log._source, offset)
-            )
+            self._carry_out(Plan(f"replace the damaged file, and {text}", Queue._open), place_at(self._source, offset))
             return
         lost_offset = None
         try:
             queue.check_log()
         except OffsetOutOfRangeError:
             lost_offset = queue.last_known_offset()
-        plan = plan_reset(queue, self._log._source, offset, look_at(queue).running, lost_offset)
+        plan = plan_reset(queue, self._source, offset, look_at(queue).running, lost_offset)
         if offset < (read_offset := queue.deliveries.end_offset):
             text += f". The queue has read up to offset {read_offset}, so finished jobs may run again"
         if plan.running:
@@ -155,11 +154,11 @@ class QueueChange:
         self._carry_out(Plan(text, lambda opened: opened.reset(offset)))
 
     def _read(self) -> StoredQueue:
-        return read_queue(self._file, self._log._source, may_be_cut=True).without_lost_records()
+        return read_queue(self._file, self._source, may_be_cut=True).without_lost_records()
 
     def _carry_out(self, plan: Plan, place_if_damaged: Place | None = None) -> None:
         def change() -> None:
-            with self._log._new_queue(None, self._file, {"skip_gaps": self._skips_gaps}) as queue:
+            with ReadonlyLog(self._source)._new_queue(None, self._file, {"skip_gaps": self._skips_gaps}) as queue:
                 queue._file.place_if_damaged = place_if_damaged
                 plan.change(queue)
 
@@ -177,10 +176,10 @@ def choose_file(kind: str, path: str, name: str, names: Mapping[str, str], advic
     return found[0]
 
 
-def range_from(log: ReadonlyLog, target: int | str) -> tuple[int, int]:
+def range_from(source: Source, target: int | str) -> tuple[int, int]:
     """The offset for a number, "start" or "end", and the end of the log. Raises OffsetOutOfRangeError."""
-    return log._source.checked_range(
-        target if isinstance(target, int) else None if target == "start" else log.end_offset, None
+    return source.checked_range(
+        target if isinstance(target, int) else None if target == "start" else source.bounds()[1], None
     )
 
 

@@ -27,7 +27,8 @@ from kstore.embedded.queues.stored_queue import StoredQueue, read_queue
 from kstore.embedded.queues.workers import Worker
 from kstore.embedded.reading.isolation import READ_COMMITTED
 from kstore.embedded.reading.places import readable_at
-from kstore.embedded.readonly.log import ReadonlyLog, open_readonly
+from kstore.embedded.reading.source import Source
+from kstore.embedded.readonly.log import open_readonly
 from kstore.embedded.readonly.source import ReadonlySource
 from kstore.errors import KstoreError
 from kstore.log.dirs.contents import partitions_in
@@ -63,14 +64,14 @@ def show_queues(path: str, files: list[str], view: View, *, as_json: bool) -> bo
     """False if a queue cannot be read."""
     rows: list[Row] = []
     notes, is_sound = [], True
-    for file, log in find_queues(path, files).items():
-        names = {"log": os.path.basename(log.path), "queue": name_of(file)}
+    for file, source in find_queues(path, files).items():
+        names = {"log": os.path.basename(source.path), "queue": name_of(file)}
         try:
-            queue = read_queue(file, log._source).without_lost_records()
-            rows += [{**names, **row, **_content(log, row, as_json)} for row in ROWS[view](queue, log)]
+            queue = read_queue(file, source).without_lost_records()
+            rows += [{**names, **row, **_content(source, row, as_json)} for row in ROWS[view](queue, source)]
             need = Need(file, queue.deliveries.start_offset, sorted(queue.failed))
-            if view in (View.COUNTS, View.FAILED) and (size := _kept_bytes(queue, log)):
-                notes.append(describe_failed_jobs(log._source, need, size))
+            if view in (View.COUNTS, View.FAILED) and (size := _kept_bytes(queue, source)):
+                notes.append(describe_failed_jobs(source, need, size))
             if view is View.COUNTS and rows[-1]["waiting"]:
                 notes += _describe_retries(queue)
         except KstoreError as error:
@@ -86,31 +87,31 @@ def name_of(file: str) -> str:
     return os.path.basename(file).removesuffix(".queue")
 
 
-def find_logs(path: str) -> dict[str, ReadonlyLog]:
-    """The logs in a log directory, or the one in a partition's directory, by their names."""
+def find_sources(path: str) -> dict[str, Source]:
+    """Returns the sources of the logs in a log directory, or in a partition's directory, by their names."""
     path = os.path.realpath(path)
     if has_segments(path):
-        found = [open_readonly(path)]
+        found = [open_readonly(path)._source]
     else:
-        found = [ReadonlyLog(ReadonlySource(path, each)) for each in partitions_in(path)]
-    if not (logs := {os.path.basename(log.path): log for log in found}):
+        found = [ReadonlySource(path, each) for each in partitions_in(path)]
+    if not (sources := {os.path.basename(source.path): source for source in found}):
         raise UsageError(f"{path} has no log")
-    return logs
+    return sources
 
 
-def find_queues(path: str, files: list[str]) -> dict[str, ReadonlyLog]:
-    """The logs by the files of their queues: the ones in the directory, and `files`."""
-    logs = find_logs(path)
-    queues = {file: log for log in logs.values() for file in reader_files(log._source) if _is_queue(file)}
+def find_queues(path: str, files: list[str]) -> dict[str, Source]:
+    """Returns the sources of the logs by the files of their queues: the ones in the directory, and `files`."""
+    sources = find_sources(path)
+    queues = {file: source for source in sources.values() for file in reader_files(source) if _is_queue(file)}
     for file in files:
         if first_words(file)[0] == CURSOR_MAGIC:
             raise UsageError(f"{file} is a cursor, not a queue. `kstore log seek` moves it")
         name = os.fsdecode(first_words(file)[-1])
-        if name not in logs and len(logs) == 1 and file.endswith(".queue"):
-            [name] = logs  # Its first line may be damaged.
-        if name not in logs:
+        if name not in sources and len(sources) == 1 and file.endswith(".queue"):
+            [name] = sources  # Its first line may be damaged.
+        if name not in sources:
             raise UsageError(f"{file} is not a queue of a log in {path}")
-        queues[os.path.realpath(file)] = logs[name]
+        queues[os.path.realpath(file)] = sources[name]
     return queues
 
 
@@ -125,25 +126,23 @@ def look_at(queue: StoredQueue) -> State:
     return state_of(queue, onlooker)
 
 
-def _kept_bytes(queue: StoredQueue, log: ReadonlyLog) -> int:
+def _kept_bytes(queue: StoredQueue, source: Source) -> int:
     if not queue.failed:
         return 0
-    return kept_bytes(
-        log._source, min(queue.failed), min(queue.deliveries.start_offset, first_unfinished_offset(log._source))
-    )
+    return kept_bytes(source, min(queue.failed), min(queue.deliveries.start_offset, first_unfinished_offset(source)))
 
 
-def _counts(queue: StoredQueue, log: ReadonlyLog) -> Iterator[Row]:
-    counts = Counter(log._source, READ_COMMITTED).counts(look_at(queue), SystemClock().now_ms())
+def _counts(queue: StoredQueue, source: Source) -> Iterator[Row]:
+    counts = Counter(source, READ_COMMITTED).counts(look_at(queue), SystemClock().now_ms())
     yield counts._asdict() | {
         "first_failed_offset": min(queue.failed, default=None),
-        "kept_bytes": _kept_bytes(queue, log),
+        "kept_bytes": _kept_bytes(queue, source),
     }
 
 
-def _failures(queue: StoredQueue, log: ReadonlyLog) -> Iterator[Row]:
+def _failures(queue: StoredQueue, source: Source) -> Iterator[Row]:
     """The first job has the bytes that all of them keep."""
-    errors, size = ErrorFile(queue.path).read(), _kept_bytes(queue, log)
+    errors, size = ErrorFile(queue.path).read(), _kept_bytes(queue, source)
     for number, (offset, change) in enumerate(sorted(queue.failed.items())):
         yield {
             "offset": offset,
@@ -153,25 +152,25 @@ def _failures(queue: StoredQueue, log: ReadonlyLog) -> Iterator[Row]:
         }
 
 
-def _delays(queue: StoredQueue, log: ReadonlyLog) -> Iterator[Row]:
+def _delays(queue: StoredQueue, source: Source) -> Iterator[Row]:
     errors = ErrorFile(queue.path).read()
-    for job in Counter(log._source, READ_COMMITTED).delayed(look_at(queue), SystemClock().now_ms()):
+    for job in Counter(source, READ_COMMITTED).delayed(look_at(queue), SystemClock().now_ms()):
         status: Change | None = queue.deliveries.status_of(job.offset)
         count = 0 if status is None else status.count
         yield job._asdict() | {"deliveries": count, "error": errors.get(job.offset) if count else None}
 
 
-def _waiting(queue: StoredQueue, log: ReadonlyLog) -> Iterator[Row]:
-    for offset in Counter(log._source, READ_COMMITTED).waiting(look_at(queue), SystemClock().now_ms()):
+def _waiting(queue: StoredQueue, source: Source) -> Iterator[Row]:
+    for offset in Counter(source, READ_COMMITTED).waiting(look_at(queue), SystemClock().now_ms()):
         status: Change | None = queue.deliveries.status_of(offset)
         yield {"offset": offset, "deliveries": 0 if status is None else status.count}
 
 
-def _content(log: ReadonlyLog, row: Row, as_json: bool) -> Row:
+def _content(source: Source, row: Row, as_json: bool) -> Row:
     """The key and value of the job in a row, as text. They are None if the record is gone or damaged."""
     if "offset" not in row:
         return {}
-    record = readable_at(log._source, row["offset"])
+    record = readable_at(source, row["offset"])
     parts = (None, None) if record is None else (record.key, record.value)
     key, value = (None if part is None else part.decode(errors="backslashreplace") for part in parts)
     if as_json:

@@ -39,12 +39,12 @@ class LogPart(Part):
     def __init__(
         self, whole: Range, number: int, offset: int, visible: VisibleRange, stored_bytes: int, assumed: Assumption
     ) -> None:
-        super().__init__(whole.log.topic_partition.partition, offset, max(offset, visible.end_offset), stored_bytes)
+        super().__init__(whole.source.topic_partition.partition, offset, max(offset, visible.end_offset), stored_bytes)
         self.range_number = number
         self.is_last = not offset < self.until < whole.until
         self.disproved = Assumption.NONE
         self._assumed = assumed
-        self._log, self._watch, self._range_offsets = whole.log, whole.watch, range(whole.offset, whole.until)
+        self._source, self._watch, self._range_offsets = whole.source, whole.watch, range(whole.offset, whole.until)
         self._visible = visible
 
     @property
@@ -54,7 +54,7 @@ class LogPart(Part):
     def pieces(self) -> Iterator[Piece]:
         expects_few_bytes = Assumption.FEW_BYTES in self._assumed
         progress = Progress(
-            self._log,
+            self._source,
             self.offset,
             self.until,
             (lambda *_: self._visible.copy()) if self._visible.has_aborted else None,
@@ -75,7 +75,7 @@ class LogPart(Part):
         if not disproved and progress.offset < self.until:
             # Only a truncation ends a part early. The watch misses it once a follower has appended the same batches.
             self._watch.check(self._range_offsets.stop)
-            raise truncated(self._log.topic_partition, self._range_offsets.stop, progress.offset)
+            raise truncated(self._source.topic_partition, self._range_offsets.stop, progress.offset)
         self.reached_offset, self.disproved = progress.offset, disproved
 
 
@@ -113,22 +113,22 @@ class LogParts(Parts):
             self._number, self._offset = part.range_number, part.reached_offset
             self._begin(whole, part.reached_offset)
         elif part.is_last:
-            warn_if_compacted(whole.log, whole.hold, part.reached_offset)
+            warn_if_compacted(whole.source, whole.hold, part.reached_offset)
             whole.watch.check(whole.until)
 
     def run_unlocked[Result](self, function: Callable[[], Result]) -> Result:
         """A signal handler may scan while its thread holds the lock that reads take. The logs of a topic share it."""
-        lock = self._ranges[0].log.read_lock if self._ranges else None
+        lock = self._ranges[0].source.read_lock if self._ranges else None
         if lock is None or not lock.is_held:
             return function()
         lock.check_not_in_step()
         return lock.run_unlocked(function)
 
     def _begin(self, whole: Range, offset: int) -> None:
-        find_committed = self._find_committed = whole.log.isolate(self._isolation, whole.stable_end)
+        find_committed = self._find_committed = whole.source.isolate(self._isolation, whole.stable_end)
         self._expects_no_transaction = (
             find_committed is not None
-            and whole.log.reads_to_find_committed
+            and whole.source.reads_to_find_committed
             and Assumption.NO_TRANSACTION not in self._disproved
             and offset < whole.until
             # A transaction that began earlier and is still open hides the whole range.
@@ -143,7 +143,7 @@ class LogParts(Parts):
         if cut.stored_bytes < SMALL_PART * wanted_bytes and Assumption.FEW_BYTES not in self._disproved:
             assumed |= Assumption.FEW_BYTES
         else:
-            cut = find_cut(whole.log.fetch, offset, whole.until, wanted_bytes)
+            cut = find_cut(whole.source.fetch, offset, whole.until, wanted_bytes)
             self._offset_bytes = cut.stored_bytes / (cut.end_offset - offset) or self._offset_bytes
         visible = find_visible(None if self._expects_no_transaction else self._find_committed, offset, cut.end_offset)
         stored_bytes = cut.stored_bytes * max(0, visible.end_offset - offset) // (cut.end_offset - offset)

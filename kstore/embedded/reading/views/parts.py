@@ -13,7 +13,7 @@ from kstore.embedded.reading.truncation_watch import TruncationWatch
 class Range(NamedTuple):
     """The offsets of one log. Transactions count as they were when the log ended at `stable_end`."""
 
-    log: Source
+    source: Source
     offset: int
     until: int
     stable_end: int

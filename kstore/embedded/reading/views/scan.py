@@ -47,22 +47,22 @@ class Scan:
         self._isolation = isolation
         self._ranges = [self._fix(*each) for each in ranges]
 
-    def _fix(self, log: Source, offset: int | None, until: int | None) -> Range:
-        log.isolate(self._isolation)  # It raises for an unknown one.
+    def _fix(self, source: Source, offset: int | None, until: int | None) -> Range:
+        source.isolate(self._isolation)  # It raises for an unknown one.
         is_stable, is_from_start = self._isolation == READ_COMMITTED, offset is None
         if is_from_start:
-            log.require_head(self._times.since_ms)
-        offset, until, hold = log.held_range(offset, until, is_stable=is_stable)
-        watch = log.truncation_watch(until)
-        if self._times.since_ms > 0 and not isinstance(log, OwnScanner):
+            source.require_head(self._times.since_ms)
+        offset, until, hold = source.held_range(offset, until, is_stable=is_stable)
+        watch = source.truncation_watch(until)
+        if self._times.since_ms > 0 and not isinstance(source, OwnScanner):
             # No search finds the end for `before`, because timestamps need not increase.
-            first = log.offset_for_timestamp(self._times.since_ms)
+            first = source.offset_for_timestamp(self._times.since_ms)
             # The search checks no CRC. The batch before its result is read too, in case its timestamp is damaged.
             offset = max(offset, (until if first is None else min(first, until)) - 1)
-        return Range(log, offset, until, log.stable_end() if is_stable else until, watch, hold, is_from_start)
+        return Range(source, offset, until, source.stable_end() if is_stable else until, watch, hold, is_from_start)
 
     def __repr__(self) -> str:
-        ranges = ", ".join(f"{each.log.topic_partition} [{each.offset}, {each.until})" for each in self._ranges)
+        ranges = ", ".join(f"{each.source.topic_partition} [{each.offset}, {each.until})" for each in self._ranges)
         return f"<Scan of {ranges}>"
 
     def to_reader(self) -> pa.RecordBatchReader:
@@ -85,8 +85,8 @@ class Scan:
             parts.finish(part)
 
     def _parts(self) -> Parts:
-        if self._ranges and isinstance(log := self._ranges[0].log, OwnScanner):
-            return log.scan(self._ranges, self._times, self._isolation)
+        if self._ranges and isinstance(source := self._ranges[0].source, OwnScanner):
+            return source.scan(self._ranges, self._times, self._isolation)
         return LogParts(self._ranges, self._isolation)
 
     def _on_progress(self, partition: int, offset: int) -> None:
@@ -111,8 +111,8 @@ def topic_ranges(
     numbers = [
         offset_of("each of partitions", each) for each in dict.fromkeys(known if partitions is None else partitions)
     ]
-    for number, log in zip(numbers, open_all(source_of, numbers), strict=True):
+    for number, source in zip(numbers, open_all(source_of, numbers), strict=True):
         first, end = (each.get(number) if isinstance(each, Mapping) else each for each in (offset, until))
         if first is not None and not isinstance(offset, Mapping):
-            first = min(offset_of("offset", first), log.bounds()[1])  # Some partitions may be shorter.
-        yield log, first, end
+            first = min(offset_of("offset", first), source.bounds()[1])  # Some partitions may be shorter.
+        yield source, first, end

@@ -39,16 +39,16 @@ class Table(TableCore, Mapping[bytes, bytes]):
     append to the log, or call `put`. `TableCore` has `get` and `table[key]`.
     """
 
-    def __init__(self, log: Source) -> None:
-        self._log = log
-        self._guard = Guard(f"the table of {log.topic_partition}")
-        self._guard.inner = log.read_lock
+    def __init__(self, source: Source) -> None:
+        self._source = source
+        self._guard = Guard(f"the table of {source.topic_partition}")
+        self._guard.inner = source.read_lock
         self._version: object = None
         self._begin_again()
         self._catch_up()
 
     def __repr__(self) -> str:
-        return f"<Table of {self._log.topic_partition} in {self._log.path!r}>"
+        return f"<Table of {self._source.topic_partition} in {self._source.path!r}>"
 
     def __len__(self) -> int:
         return self._guard.run_step(lambda: len(self._catch_up()))
@@ -88,14 +88,14 @@ class Table(TableCore, Mapping[bytes, bytes]):
         OffsetConflictError. Changes of other keys do not matter. The call also raises the errors of `Log.append`, and
         ValueError if the log is read-only.
         """
-        log, key = self._log, _key_of(key)
-        append = log.conditional_append()
+        source, key = self._source, _key_of(key)
+        append = source.conditional_append()
         if replaces is not None and not isinstance(replaces, Record):
             raise TypeError(f"replaces must be the Record from latest(key), or None, not {replaces!r:.80}")
         message, obstacle = Message(value, key, pairs(headers), timestamp_ms), None
         while True:
             # Compaction must not remove a tombstone that the condition has to find.
-            watch, hold = log.truncation_watch(0), log.hold(is_stable=True)
+            watch, hold = source.truncation_watch(0), source.hold(is_stable=True)
             try:
                 current, end_offset = self._guard.run_step(lambda: (self._find_latest(key), self._end_offset))
                 if current != replaces:
@@ -119,13 +119,13 @@ class Table(TableCore, Mapping[bytes, bytes]):
     def _find_latest(self, key: bytes) -> Record | None:
         missed = []
         while (offset := self._catch_up().offset_of(key)) >= 0:
-            record = stored_at(self._log, offset)
+            record = stored_at(self._source, offset)
             if record is not None and record.key == key:
                 return record
             # Compaction or retention has just removed the record, and the next round shows its successor.
             missed.append(offset)
             if missed.count(offset) > 2:
-                raise CorruptRecordError(f"{self._log.path}: a search does not find the record at offset {offset}")
+                raise CorruptRecordError(f"{self._source.path}: a search does not find the record at offset {offset}")
             if missed.count(offset) > 1:
                 self._begin_again()
         return None
@@ -133,7 +133,7 @@ class Table(TableCore, Mapping[bytes, bytes]):
     @override
     def _relocate(self, offset: int) -> None:
         def relocate() -> None:
-            records = self._log.fetch(offset, RELOCATED_BYTES)
+            records = self._source.fetch(offset, RELOCATED_BYTES)
             if not isinstance(records, bytes):
                 self._keys.relocate(piece_of(records.read(), self._start_offset, self._end_offset, records.position))
 
@@ -141,28 +141,28 @@ class Table(TableCore, Mapping[bytes, bytes]):
             self._guard.run_step(relocate)
 
     def _select(self) -> tuple[Selection, Progress]:
-        hold = self._log.hold(is_stable=True)
+        hold = self._source.hold(is_stable=True)
         selection = self._guard.run_step(lambda: Selection(self._catch_up()))
         span = selection.span
-        return selection, Progress(self._log, span.start, span.stop, hold=hold)
+        return selection, Progress(self._source, span.start, span.stop, hold=hold)
 
     # --- following the log ---
 
     def _begin_again(self) -> None:
         self._version, self._end_offset = None, LOST
         self._keys = KeyOffsets()
-        self._was_rewritten = self._log.rewrite_watch()
-        self._find_committed = self._log.committed_finder()
+        self._was_rewritten = self._source.rewrite_watch()
+        self._find_committed = self._source.committed_finder()
         # `_keys` has the records between these offsets.
-        self._start_offset = self._log.bounds()[0]
-        self._watch = self._log.truncation_watch(self._start_offset)
+        self._start_offset = self._source.bounds()[0]
+        self._watch = self._source.truncation_watch(self._start_offset)
         self._end_offset = self._start_offset
 
     def _catch_up(self) -> KeyOffsets:
-        version = self._log.version()
+        version = self._source.version()
         if version != self._version:
             self._version = None
-            self._log.check_intact()
+            self._source.check_intact()
             while not self._read_on():
                 self._begin_again()
             self._keys.on_log_changed()
@@ -171,15 +171,15 @@ class Table(TableCore, Mapping[bytes, bytes]):
 
     def _read_on(self) -> bool:
         """False if the log may not continue the records that were read."""
-        log, had_keys = self._log, bool(self._keys)
+        source, had_keys = self._source, bool(self._keys)
         if self._was_rewritten(self._end_offset):
             return False
         try:
-            offset, until, hold = log.held_range(self._end_offset, None, is_stable=True)
+            offset, until, hold = source.held_range(self._end_offset, None, is_stable=True)
             if self._watch.check(offset) or self._watch.is_in_doubt:
                 return False
-            self._end_offset, watch = LOST, log.truncation_watch(until)
-            progress = Progress(log, offset, until, self._find_committed, hold=hold)
+            self._end_offset, watch = LOST, source.truncation_watch(until)
+            progress = Progress(source, offset, until, self._find_committed, hold=hold)
             for piece in progress.pieces():
                 self._keys.add(piece)
             watch.check(until)
@@ -188,15 +188,15 @@ class Table(TableCore, Mapping[bytes, bytes]):
         if had_keys and self._may_have_missed_tombstones(offset):
             return False
         self._end_offset, self._watch = progress.offset, watch
-        if (start_offset := log.bounds()[0]) > self._start_offset:
+        if (start_offset := source.bounds()[0]) > self._start_offset:
             self._keys.remove_below(start_offset)
             self._start_offset = start_offset
         return True
 
     def _may_have_missed_tombstones(self, offset: int) -> bool:
         """Kafka does not note the tombstones that it removes."""
-        log = self._log
-        return removed_offset(log) >= offset or (log.may_be_kafkas and log.clean_offset() > offset)
+        source = self._source
+        return removed_offset(source) >= offset or (source.may_be_kafkas and source.clean_offset() > offset)
 
 
 def _key_of(key: object) -> bytes:

@@ -265,7 +265,7 @@ cdef class TableCore:
     cdef public KeyOffsets _keys
     # The `version()` of the log that `_keys` belongs to. None during a change.
     cdef public object _version
-    cdef public object _log
+    cdef public object _source
 
     def __getitem__(self, key):
         value = self.value_of(key)
@@ -284,7 +284,7 @@ cdef class TableCore:
         cdef bytes wanted = bytes_of("key", key)
         if wanted is None:
             return None
-        if self._log.version() == self._version and self._keys is not None:
+        if self._source.version() == self._version and self._keys is not None:
             entry = self._keys.entry_of(wanted, len(wanted))
             if entry == NULL:
                 return None
@@ -300,7 +300,7 @@ cdef class TableCore:
             return record
         cdef Place place = Place.__new__(Place)
         place.key, place.extent, place.table_state = key, entry.extent, state
-        record = self._log.find_record(entry.offset, place)
+        record = self._source.find_record(entry.offset, place)
         if place.has_moved:
             self._relocate(entry.offset)
         return record
