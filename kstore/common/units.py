@@ -1,14 +1,11 @@
 """Sizes and durations with a unit, such as 5MiB and 7d."""
 
-import argparse
 import re
 from collections.abc import Mapping
 
 SIZE_UNITS = {"B": 1, "kB": 10**3, "KB": 10**3, "MB": 10**6, "GB": 10**9, "KiB": 2**10, "MiB": 2**20, "GiB": 2**30}
 DURATION_UNITS = {"ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000}
 AMOUNT = re.compile(r"([0-9]{1,30})(?:\.([0-9]{1,30}))? ?([A-Za-z]*)")
-# A request has the rate as a float, which is exact up to here.
-MAX_RATE = 2**53
 
 
 def amount_of(text: str, units: Mapping[str, int]) -> int | None:
@@ -32,18 +29,6 @@ def size_text(size: int) -> str:
 
 def duration_ms_of(text: str) -> int | None:
     return amount_of(text, DURATION_UNITS)
-
-
-def parse_rate(text: str, hint_for_zero: str = "") -> int:
-    """An argument type for bytes per second."""
-    rate = amount_of(text.strip().removesuffix("/s"), SIZE_UNITS | {"": 1})
-    if rate is None:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a size: give a number with B, kB, MB, GB, KiB, MiB or GiB")
-    if rate < 1:
-        raise argparse.ArgumentTypeError(f"{text!r} is less than 1 byte{hint_for_zero}")
-    if rate > MAX_RATE:
-        raise argparse.ArgumentTypeError(f"{text!r} is more than {MAX_RATE} bytes")
-    return rate
 
 
 def without_units(configs: Mapping[str, str]) -> dict[str, str]:

@@ -121,7 +121,7 @@ def metrics_address(text: str) -> tuple[str, int]:
 
 
 def scrub_rate(text: str) -> int:
-    from kstore.common.units import parse_rate
+    from kstore.common.rate_argument import parse_rate
 
     return 0 if text in ("0", "off") else parse_rate(text, "; 0 turns the scrub off")
 

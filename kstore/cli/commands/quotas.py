@@ -20,7 +20,7 @@ from kstore.cluster.quotas.entity import (
     Parts,
 )
 from kstore.cluster.quotas.keys import BYTE_RATES, CLIENT_KEYS, IP_KEYS
-from kstore.common import units
+from kstore.common import rate_argument
 from kstore.common.units import SIZE_UNITS
 from kstore.errors import InvalidRequestError
 
@@ -109,7 +109,7 @@ def name_completer(entity_type: str) -> Callable[..., list[str]]:
 
 
 def parse_rate(text: str) -> int:
-    return units.parse_rate(text, "; `kstore quotas delete` removes a quota")
+    return rate_argument.parse_rate(text, "; `kstore quotas delete` removes a quota")
 
 
 def value_text(key: str, value: float) -> str:

@@ -5,7 +5,7 @@ import argparse
 from kstore.cli.clients.options import add_connection
 from kstore.cli.terminal.arguments import add_json
 from kstore.cli.terminal.errors import UsageError
-from kstore.common.units import parse_rate
+from kstore.common.rate_argument import parse_rate
 
 
 def add_execution(parser: argparse.ArgumentParser) -> None:

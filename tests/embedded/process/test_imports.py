@@ -21,7 +21,7 @@ print(*set(sys.modules) - before)
 
 NEVER_NEEDED = [
     *("asyncio", "ctypes", "dataclasses", "hashlib", "inspect", "pathlib", "random", "shutil", "socket", "tempfile"),
-    *("crc32c", "lz4", "snappy", "zstandard"),
+    *("argparse", "crc32c", "lz4", "snappy", "zstandard"),
     *("kstore.cluster", "kstore.protocol", "kstore.server", "kstore.operations.backups", "kstore.embedded.store"),
     *("kstore.embedded.queues.queue", "kstore.embedded.queues.finished", "kstore.embedded.reading.views.scan"),
 ]
