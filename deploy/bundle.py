@@ -31,8 +31,7 @@ It needs neither a network nor a compiler. In this directory:
     /opt/kstore/bin/pip install --no-index --find-links . --upgrade 'kstore[{extras}]'
     /opt/kstore/bin/kstore-server --version
 
-To upgrade, stop the broker, and run only the last two commands. If /opt/kstore was made with another version of
-Python, move it away and run all of them.
+To upgrade, stop the broker, move {directories} away, and run all commands again.
 """
 WITH_BUNDLED_PYTHON = """\
     sh python/install /opt/kstore-python    # unless you have a Python {python}, which you then name in the next line
@@ -93,6 +92,7 @@ def bundle(wheel: Path, *, with_python: bool = True) -> Path:
         architecture=architecture,
         glibc=f"2.{glibc_minor}",
         first_steps=(WITH_BUNDLED_PYTHON if with_python else WITH_OWN_PYTHON).format(python=python),
+        directories="/opt/kstore and /opt/kstore-python" if with_python else "/opt/kstore",
         extras=EXTRAS,
     )
     (staging / "INSTALL.txt").write_text(text)
