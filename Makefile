@@ -27,28 +27,33 @@ help: ## the targets for every day, and the names of all others
 help-all: ## describes all targets
 	@awk -F ':.*## ' '/^### /{print "\n" substr($$0, 5)} /^[a-z0-9-]+:.*## /{printf "make %-20s %s\n", $$1, $$2}' Makefile
 
-# An environment contains absolute paths. So it is made again if the clone was moved or copied, or its Python is gone.
-STALE_VENV := $(shell test -x $(BIN)/python && test "$$(cat $(VENV)/.created 2> /dev/null)" = "$$(pwd -P)" || echo stale-venv)
+# An environment contains absolute paths. So it is made again if the clone was moved or copied, or if its Python is gone
+# or too old.
+STALE_VENV := $(shell $(BIN)/python -ISc 'import sys; sys.exit(sys.version_info < (3, 14))' 2> /dev/null && \
+    test "$$(cat $(VENV)/.created 2> /dev/null)" = "$$(pwd -P)" || echo stale-venv)
 
 stale-venv:
 
-$(VENV)/.created: pyproject.toml constraints.txt $(STALE_VENV)
+$(VENV)/.created: $(STALE_VENV)
 	@command -v $(PYTHON) > /dev/null || { printf '%s\n' "kstore cannot be built without $(PYTHON). As root:" \
 	    "  Debian, Ubuntu:  apt-get install build-essential python3-dev python3-venv" \
 	    "  Fedora:          dnf install gcc python3-devel" "  Arch:            pacman -S base-devel python"; exit 1; }
 	@$(PYTHON) -m build_support.prerequisites
-	$(if $(STALE_VENV),rm -rf $(VENV))
+	rm -rf $(VENV)
 	$(PYTHON) -m venv $(VENV)
-	$(BIN)/python -m build_support.tools set-up $(EXTRAS)
 	@pwd -P > $@
+
+$(VENV)/.installed: $(VENV)/.created pyproject.toml constraints.txt
+	$(BIN)/python -m build_support.tools set-up $(EXTRAS)
+	@touch $@
 
 # It always runs, because only setup.py knows whether the sources, the compiler and its options are still the same.
 # Without the bytecode, each start with PYTHONDONTWRITEBYTECODE would compile the sources again.
-modules: $(VENV)/.created
+modules: $(VENV)/.installed
 	@$(BIN)/python setup.py --quiet build_ext --inplace
 	@$(BIN)/python -m compileall -q kstore
 
-$(VENV)/.built: $(VENV)/.created setup.py | modules
+$(VENV)/.built: $(VENV)/.installed setup.py | modules
 	$(BIN)/pip install --quiet --disable-pip-version-check --no-build-isolation --no-deps --editable .
 	@touch $@
 

@@ -29,7 +29,7 @@ from build_support.prerequisites import check_packages
 from build_support.translation import Translation
 
 # The CPU time to translate and compile an average module, on a fast machine and on a small cloud machine.
-FAST_SECONDS, SLOW_SECONDS = 1.5, 4.5
+FAST_SECONDS, SLOW_SECONDS = 1.0, 3.0
 
 
 class Step(NamedTuple):

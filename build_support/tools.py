@@ -13,7 +13,6 @@ import subprocess
 import sys
 import tempfile
 import tomllib
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 PROJECT = Path("pyproject.toml")
@@ -56,9 +55,10 @@ def set_up(extras: list[str]) -> int:
     """Installs the build tools, and then the other packages while the compiler runs. Returns the exit status."""
     if status := install(build_tools()):
         return status
-    with ThreadPoolExecutor(1) as thread:
-        installing = thread.submit(install, requirements(extras))
-        return subprocess.run(COMPILE).returncode or installing.result()
+    with subprocess.Popen(COMPILE) as compiler:
+        if status := install(requirements(extras)):
+            print("pip has failed. The compiler continues, so that the next attempt can use its work.", flush=True)
+    return status or compiler.returncode
 
 
 def renew() -> None:

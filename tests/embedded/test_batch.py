@@ -277,7 +277,8 @@ def test_threads_with_headers_get_the_offsets_of_their_records(log: kstore.Log) 
 def test_log_and_pending_can_be_copied(tmp_path):
     with kstore.Log.open(tmp_path) as log, log.batch() as batch:
         assert copy.copy(batch.append(b"first")).result() == 0
-        assert copy.copy(log).end_offset == 1
+        assert (copied := copy.copy(log)).end_offset == 1
+    assert copied.is_closed, "it shares the source of the log"
 
 
 @pytest.mark.parametrize("options", [{}, {"shared": True}, {"compression": "lz4"}])

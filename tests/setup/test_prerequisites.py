@@ -12,7 +12,7 @@ import zipfile
 import pytest
 from packaging.requirements import Requirement
 
-from build_support import jobs, prerequisites, tools
+from build_support import jobs, options, prerequisites, tools
 from tests.judge.home import REPOSITORY
 
 GIB = 1 << 30
@@ -95,3 +95,33 @@ def test_lower_bound_of_each_requirement_is_its_pin(monkeypatch):
         assert pins.get(wanted.name, "0") in wanted.specifier, "run `make constraints`"
         assert lowest <= {pins[wanted.name]}, f"{wanted}: no test runs with that version; run `make constraints`"
         assert wanted.name != "cython" or "==" in str(wanted), "pip would choose another Cython"
+
+
+def test_new_pins_become_the_lower_bounds():
+    text = """["lz4>=4.3", "kazoo>=2.11,<2.12", "avro[snappy]>=1", "lint~=27.1.0", "other>=3"] 'cython==3.1'"""
+    pins = {"lz4": "4.4.5", "kazoo": "2.11.1", "avro": "2", "lint": "27.1.2", "cython": "3.3.2"}
+    assert tools.with_bounds(text, pins) == (
+        """["lz4>=4.4.5", "kazoo>=2.11.1,<2.12", "avro[snappy]>=2", "lint~=27.1.0", "other>=3"] 'cython==3.3.2'"""
+    )
+
+
+@pytest.mark.parametrize(("of_pip", "of_compiler", "wanted"), [(0, 0, 0), (3, 0, 3), (0, 4, 4)])
+def test_packages_are_installed_while_the_compiler_runs(monkeypatch, tmp_path, of_pip, of_compiler, wanted):
+    def install(packages):
+        if packages == tools.build_tools():
+            return 0
+        assert "confluent-kafka" in str(packages)
+        pipe.write_text("installed")  # It returns only when the compiler reads it.
+        return of_pip
+
+    os.mkfifo(pipe := tmp_path / "pipe")
+    monkeypatch.chdir(REPOSITORY)
+    monkeypatch.setattr(tools, "install", install)
+    monkeypatch.setattr(tools, "COMPILE", ["sh", "-c", f'cat "$0"; exit {of_compiler}', str(pipe)])
+    assert tools.set_up(["cli"]) == wanted
+
+
+def test_each_lightly_optimized_module_exists():
+    assert [
+        name for name in options.LIGHTLY_OPTIMIZED if not (REPOSITORY / f"{name.replace('.', '/')}.pyx").exists()
+    ] == []
