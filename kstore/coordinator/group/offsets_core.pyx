@@ -193,7 +193,7 @@ cdef class GroupOffsetsCore:
     def __init__(self):
         self.committed, self.pending, self.transactional = {}, {}, {}
 
-    cdef dict partitions_of(self, str topic):
+    cdef dict by_partition(self, str topic):
         cdef dict partitions = self.committed.get(topic)
         if partitions is None:
             partitions = self.committed[topic] = {}
@@ -201,7 +201,7 @@ cdef class GroupOffsetsCore:
 
     cpdef int put(self, str topic, object partition, OffsetAndMetadata committed) except -1:
         """Stores a committed offset, unless a later one is known."""
-        return put_unless_older(self.partitions_of(topic), partition, <OffsetAndMetadata?>committed)
+        return put_unless_older(self.by_partition(topic), partition, <OffsetAndMetadata?>committed)
 
     cpdef int put_transactional(self, producer_id, str topic, object partition, OffsetAndMetadata offset) except -1:
         self.transactional.setdefault(producer_id, {})[topic, partition] = offset
@@ -217,7 +217,7 @@ cdef class GroupOffsetsCore:
                 GroupOffsetsCore.put_transactional(self, producer_id, topic, partition, offset)
                 continue
             if topic is not last_topic:
-                last_topic, partitions = topic, self.partitions_of(topic)
+                last_topic, partitions = topic, self.by_partition(topic)
             put_unless_older(partitions, partition, offset)
 
     def end_transaction(self, producer_id, *, bint commit):

@@ -72,7 +72,7 @@ def test_worker_and_monitor_that_have_opened_before_the_recovery(tmp_path):
         with log.queue(path=path / "log-0/jobs.queue") as queue, log.queue(path=queue.path) as monitor:
             machine.start()
             fill(machine.log, 8)
-            assert read_queue(queue.path, log).without_lost_records().deliveries.end_offset == 4
+            assert read_queue(queue.path, log._source).without_lost_records().deliveries.end_offset == 4
             assert (monitor.counts().waiting, drain(queue)) == (8, list(range(4, 12)))
 
 
