@@ -18,7 +18,8 @@ from kstore.coordinator.group.requests import CommitRequest, HeartbeatRequest, J
 from kstore.coordinator.group.results import Decision, JoinResult, SyncResult
 from kstore.coordinator.group.shard import GroupShard
 from kstore.coordinator.group.topics import Topic, Topics
-from kstore.coordinator.writes import Record, Write
+from kstore.coordinator.writes import Record
+from kstore.coordinator.writes_core import Write
 from kstore.errors import KafkaError, RequestTimedOutError
 
 START_MS = 1_700_000_000_000

@@ -1,6 +1,6 @@
 """The limit on the strings of a record."""
 
-from kstore.coordinator.writes import MAX_STRING_BYTES, is_any_too_long
+from kstore.coordinator.writes_core import MAX_STRING_BYTES, is_any_too_long
 
 
 def test_each_text_has_the_limit_to_itself() -> None:

@@ -172,12 +172,6 @@ def _batches(group_id: str, partitions: Sequence[PartitionKey]) -> Iterator[tupl
 # --- expiry ---
 
 
-def schedule_expiry(context: DecisionContext) -> None:
-    """Schedules the next expiry check, unless the shard has no groups."""
-    if context.state.groups and (EXPIRY,) not in context.timers:
-        context.timers.set((EXPIRY,), context.monotonic_ms + context.config.offsets_retention_check_interval_ms)
-
-
 def run_expiry_step(context: DecisionContext) -> None:
     """Runs the next step of the current expiry check, or the first step of a new one."""
     state = context.state
@@ -194,7 +188,7 @@ def run_expiry_step(context: DecisionContext) -> None:
     if state.expiry_queue:
         context.timers.set((EXPIRY,), context.monotonic_ms + 1)
     else:
-        schedule_expiry(context)
+        context.schedule_expiry()
 
 
 def expire(group: Group, context: DecisionContext, wall_ms: int) -> None:

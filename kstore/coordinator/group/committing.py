@@ -34,7 +34,8 @@ from kstore.coordinator.group.results import ErrorCodes
 from kstore.coordinator.group.rows import FetchedTopic
 from kstore.coordinator.group.state import COMPLETING_REBALANCE
 from kstore.coordinator.group.topics import Topics
-from kstore.coordinator.writes import Marker, ProducerEpoch, Ticket, is_too_long
+from kstore.coordinator.writes import Marker, ProducerEpoch, Ticket
+from kstore.coordinator.writes_core import is_too_long
 from kstore.errors import (
     NONE,
     GroupIdNotFoundError,

@@ -8,7 +8,8 @@ from kstore.coordinator.group.offsets import GroupOffsets, PartitionKey
 from kstore.coordinator.group.offsets_core import OffsetAndMetadata
 from kstore.coordinator.group.results import GroupDescription, ListedGroup
 from kstore.coordinator.group.topics import Topics
-from kstore.coordinator.writes import Record, Write
+from kstore.coordinator.writes import Record
+from kstore.coordinator.writes_core import Write
 from kstore.errors import CoordinatorNotAvailableError, FencedInstanceIdError, UnknownMemberIdError
 
 

@@ -3,7 +3,7 @@ from typing import Protocol
 
 from kstore.coordinator.group.rows import CommitResult, FetchedTopic, FetchedTopicById
 from kstore.coordinator.group.topics import Topic, Topics
-from kstore.coordinator.writes import Write
+from kstore.coordinator.writes_core import Write
 
 type Entry = tuple[str, int, OffsetAndMetadata]
 

@@ -5,7 +5,8 @@ from typing import NamedTuple
 
 from kstore.coordinator.group.rows import DescribedMember
 from kstore.coordinator.group.topics import PartitionId
-from kstore.coordinator.writes import Ticket, Write
+from kstore.coordinator.writes import Ticket
+from kstore.coordinator.writes_core import Write
 from kstore.errors import KafkaError
 
 # Types of groups.

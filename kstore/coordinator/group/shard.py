@@ -55,7 +55,8 @@ from kstore.coordinator.group.share.group import ShareGroup, find_share_group
 from kstore.coordinator.group.state import COMPLETING_REBALANCE, DEAD, STABLE
 from kstore.coordinator.group.topics import DeletedTopics
 from kstore.coordinator.timers import Key
-from kstore.coordinator.writes import Marker, Ticket, Write, is_any_too_long, is_too_long
+from kstore.coordinator.writes import Marker, Ticket
+from kstore.coordinator.writes_core import Write, is_any_too_long, is_too_long
 from kstore.errors import (
     CoordinatorLoadInProgressError,
     GroupIdNotFoundError,
@@ -179,7 +180,7 @@ class GroupShard:
         return context.decision()
 
     def _decision(self, context: DecisionContext) -> Decision:
-        cleanup.schedule_expiry(context)
+        context.schedule_expiry()
         return context.decision()
 
     # --- writes ---

@@ -15,7 +15,8 @@ from typing import NamedTuple
 
 from kstore.coordinator.share_state import records
 from kstore.coordinator.share_state.state import NO_STATE, UNSET, Range, ShareKey, ShareState, combine
-from kstore.coordinator.writes import Record, Ticket, Write, coordinator_error, is_too_long
+from kstore.coordinator.writes import Record, Ticket, coordinator_error
+from kstore.coordinator.writes_core import Write, is_too_long
 from kstore.errors import (
     CoordinatorLoadInProgressError,
     CorruptRecordError,

@@ -43,14 +43,8 @@ from kstore.coordinator.transaction.transaction import (
     Transaction,
     Transition,
 )
-from kstore.coordinator.writes import (
-    EPOCH_PER_TRANSACTION,
-    ProducerEpoch,
-    Ticket,
-    Write,
-    coordinator_error,
-    is_too_long,
-)
+from kstore.coordinator.writes import EPOCH_PER_TRANSACTION, ProducerEpoch, Ticket, coordinator_error
+from kstore.coordinator.writes_core import Write, is_too_long
 from kstore.errors import (
     ConcurrentTransactionsError,
     CoordinatorLoadInProgressError,

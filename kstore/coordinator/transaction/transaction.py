@@ -5,7 +5,8 @@ from typing import NamedTuple
 
 from kstore.coordinator.transaction.metadata import TransactionMetadata
 from kstore.coordinator.transaction.partition_set import PartitionSet
-from kstore.coordinator.writes import ProducerEpoch, Record, Ticket, Write
+from kstore.coordinator.writes import ProducerEpoch, Record, Ticket
+from kstore.coordinator.writes_core import Write
 from kstore.errors import KafkaError
 
 

@@ -15,7 +15,8 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, override
 
 from kstore.common.isolation import isolated
-from kstore.coordinator.writes import Ticket, Write
+from kstore.coordinator.writes import Ticket
+from kstore.coordinator.writes_core import Write
 from kstore.errors import (
     CoordinatorNotAvailableError,
     KafkaError,

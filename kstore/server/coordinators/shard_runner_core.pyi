@@ -2,7 +2,8 @@ from abc import abstractmethod
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
-from kstore.coordinator.writes import ProducerEpoch, Record, Write
+from kstore.coordinator.writes import ProducerEpoch, Record
+from kstore.coordinator.writes_core import Write
 from kstore.errors import KafkaError
 from kstore.model import TopicPartition
 from kstore.server.coordinators.shard_runner import Decision

@@ -6,7 +6,7 @@ would (group commit; CoordinatorRuntime.java does the same with a timer).
 
 from itertools import chain
 
-from kstore.coordinator.writes import Write
+from kstore.coordinator.writes_core import Write
 from kstore.log.config import LogConfig
 
 LARGEST_BYTES = 64 * 1024

@@ -29,7 +29,8 @@ from kstore.coordinator.group.state import (
     VALID_PREVIOUS_STATES,
     GroupState,
 )
-from kstore.coordinator.writes import Record, Ticket, Write
+from kstore.coordinator.writes import Record, Ticket
+from kstore.coordinator.writes_core import Write
 from kstore.errors import UnknownMemberIdError
 
 LAST_GENERATION = 0x7FFFFFFF

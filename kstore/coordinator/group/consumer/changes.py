@@ -26,7 +26,8 @@ from kstore.coordinator.group.decision_context import (
 )
 from kstore.coordinator.group.group import Group
 from kstore.coordinator.group.results import Result
-from kstore.coordinator.writes import Record, Ticket, Write
+from kstore.coordinator.writes import Record, Ticket
+from kstore.coordinator.writes_core import Write
 from kstore.errors import CoordinatorNotAvailableError, KafkaError, RebalanceInProgressError
 
 type Undo = Callable[[], object]

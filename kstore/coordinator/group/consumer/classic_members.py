@@ -19,7 +19,8 @@ from kstore.coordinator.group.decision_context import DecisionContext
 from kstore.coordinator.group.requests import UNKNOWN_MEMBER_ID, JoinRequest, LeavingMember, SyncRequest
 from kstore.coordinator.group.results import JoinResult, LeaveResult, LeftMember, SyncResult
 from kstore.coordinator.group.state import STABLE
-from kstore.coordinator.writes import Ticket, is_too_long
+from kstore.coordinator.writes import Ticket
+from kstore.coordinator.writes_core import is_too_long
 from kstore.errors import (
     NONE,
     IllegalGenerationError,

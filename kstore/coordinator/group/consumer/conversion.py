@@ -24,7 +24,7 @@ from kstore.coordinator.group.decision_context import DecisionContext
 from kstore.coordinator.group.requests import check_counts
 from kstore.coordinator.group.state import STABLE
 from kstore.coordinator.group.topics import PartitionId, Topics, by_topic
-from kstore.coordinator.writes import is_too_long
+from kstore.coordinator.writes_core import is_too_long
 from kstore.errors import GroupIdNotFoundError, InvalidRequestError
 from kstore.protocol.messages.consumer_protocol import (
     ConsumerProtocolAssignment,

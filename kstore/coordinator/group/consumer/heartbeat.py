@@ -32,7 +32,8 @@ from kstore.coordinator.group.requests import (
 )
 from kstore.coordinator.group.results import HeartbeatResult
 from kstore.coordinator.patterns import compile_pattern
-from kstore.coordinator.writes import Ticket, is_any_too_long
+from kstore.coordinator.writes import Ticket
+from kstore.coordinator.writes_core import is_any_too_long
 from kstore.errors import (
     FencedMemberEpochError,
     GroupIdNotFoundError,

@@ -10,7 +10,10 @@ After each step:
 """
 
 import copy
+import copyreg
+import inspect
 import os
+from types import GetSetDescriptorType, MemberDescriptorType
 from typing import Any
 
 import pytest
@@ -26,6 +29,7 @@ from kstore.coordinator.group.requests import LeavingMember
 from kstore.coordinator.group.results import JoinResult, SyncResult
 from kstore.coordinator.group.shard import GroupShard
 from kstore.coordinator.group.state import DEAD, EMPTY, PREPARING_REBALANCE, STABLE
+from kstore.coordinator.writes_core import Write
 from kstore.errors import (
     CoordinatorNotAvailableError,
     FencedInstanceIdError,
@@ -45,11 +49,28 @@ PARTITIONS = 5
 # Twice the longest wait: sessions time out after 10 s, rebalances after 60 s, new members after 300 s.
 MAX_WAIT_MS = 15 * 60_000
 MEMBER_ID_LOST = (UnknownMemberIdError, FencedInstanceIdError, GroupMaxSizeReachedError)
+FIELD_TYPES = (GetSetDescriptorType, MemberDescriptorType)  # native fields, and slots
 PROTOCOLS = [
     (("range", subscription("t")), ("sticky", b"")),
     (("sticky", b""), ("range", subscription("t"))),
     (("range", subscription("t", "u")),),
 ]
+
+
+def reduce_write(write: Write) -> tuple[Any, ...]:
+    fields = inspect.getmembers(type(write), lambda each: isinstance(each, FIELD_TYPES))
+    state = {name: getattr(write, name) for name, _ in fields if not name.startswith("__")}
+    return type(write).__new__, (type(write),), (None, state)
+
+
+def make_copyable(write_type: type[Write]) -> None:
+    """`deepcopy` cannot copy an object that has both native fields and slots."""
+    copyreg.pickle(write_type, reduce_write)
+    for subclass in write_type.__subclasses__():
+        make_copyable(subclass)
+
+
+make_copyable(Write)
 
 
 class Client:

@@ -5,6 +5,8 @@ and moves it only when it comes up. Each key has at most one valid heap entry, s
 Entries of cancelled keys are removed when they are the majority.
 """
 
+cimport cython
+
 from heapq import heapify, heappop, heappush, heapreplace
 
 Key = tuple[str, ...]
@@ -13,21 +15,19 @@ Key = tuple[str, ...]
 SMALL_HEAP = 64
 
 
-class Timers:
-    __slots__ = ("_deadlines", "_entries", "_heap")
+@cython.final
+@cython.auto_pickle(True)
+cdef class Timers:
+    def __init__(self):
+        self._deadlines, self._heap, self._entries = {}, [], {}
 
-    def __init__(self) -> None:
-        self._deadlines: dict[Key, int] = {}
-        self._heap: list[tuple[int, Key]] = []
-        self._entries: dict[Key, int] = {}  # key -> the deadline of its valid heap entry
-
-    def __len__(self) -> int:
+    def __len__(self):
         return len(self._deadlines)
 
-    def __contains__(self, key: Key) -> bool:
+    def __contains__(self, key):
         return key in self._deadlines
 
-    def set(self, key: Key, deadline_ms: int) -> None:
+    def set(self, key, deadline_ms):
         """Sets or moves the deadline of the key."""
         self._deadlines[key] = deadline_ms
         entry_ms = self._entries.get(key)
@@ -35,7 +35,7 @@ class Timers:
             self._entries[key] = deadline_ms
             heappush(self._heap, (deadline_ms, key))
 
-    def cancel(self, key: Key) -> None:
+    def cancel(self, key):
         self._deadlines.pop(key, None)
         if len(self._heap) > 2 * len(self._deadlines) + SMALL_HEAP:
             self._entries = dict(self._deadlines)
@@ -43,8 +43,8 @@ class Timers:
             heapify(self._heap)
 
     @property
-    def next_deadline_ms(self) -> int | None:
-        heap = self._heap
+    def next_deadline_ms(self):
+        cdef list heap = self._heap
         while heap:
             entry_ms, key = heap[0]
             if self._entries.get(key) != entry_ms:
@@ -61,7 +61,7 @@ class Timers:
                 heapreplace(heap, (deadline, key))
         return None
 
-    def pop_due(self, monotonic_ms: int) -> Key | None:
+    def pop_due(self, monotonic_ms):
         """Removes and returns the earliest key whose deadline has passed. Returns only one, because its handler may
         move the deadlines of others."""
         deadline = self.next_deadline_ms
