@@ -12,8 +12,8 @@ from typing import Any
 
 from kstore.coordinator.group.config import GroupConfig, Timing
 from kstore.coordinator.group.decision_context import Metadata
+from kstore.coordinator.group.offset_records import offset_records
 from kstore.coordinator.group.offsets_core import OffsetAndMetadata, OffsetToCommit
-from kstore.coordinator.group.records import offset_records
 from kstore.coordinator.group.requests import CommitRequest, HeartbeatRequest, JoinRequest, LeavingMember, SyncRequest
 from kstore.coordinator.group.results import Decision, JoinResult, SyncResult
 from kstore.coordinator.group.shard import GroupShard

@@ -17,8 +17,9 @@ from kstore._native.log.flush import Scope
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.other_directories import listed
 from kstore.cluster.standalone_election import claim
+from kstore.coordinator.group.offset_records import offset_records
 from kstore.coordinator.group.offsets_core import OffsetAndMetadata
-from kstore.coordinator.group.records import OffsetKey, offset_records, read_key, read_offset_value
+from kstore.coordinator.group.records import OffsetKey, read_key, read_offset_value
 from kstore.coordinator.last_records import KeptRecord
 from kstore.coordinator.share_state import records as share_records
 from kstore.coordinator.share_state.state import ShareState

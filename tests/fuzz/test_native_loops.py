@@ -11,9 +11,10 @@ from kstore._native.checks.sound_part import sound_part
 from kstore._native.log.replay import SegmentRecovery, replay_producers
 from kstore._native.log.segment import SegmentCore
 from kstore._native.storage.file_records import FileRecords
+from kstore.coordinator.group.offset_records import offset_records
 from kstore.coordinator.group.offsets import GroupOffsets
 from kstore.coordinator.group.offsets_core import OffsetAndMetadata, commit_results, new_entries, offsets_to_commit
-from kstore.coordinator.group.records import offset_records, read_key, read_offset_value
+from kstore.coordinator.group.records import read_key, read_offset_value
 from kstore.coordinator.group.topics import Topic, Topics
 from kstore.errors import InvalidRequestError, KafkaError
 from kstore.log.producers.producer_state import ProducerState
@@ -99,7 +100,7 @@ def commits(_path):
         existing, results = range(-(2**30), 2**30), []
         for topic in asked.topics:
             wanted = offsets_to_commit(topic.name, TOPIC_ID, topic.partitions, existing)
-            entries, codes = new_entries(wanted, 1, -1, lambda text: len(text) > 9)
+            entries, codes = new_entries(wanted, 1, -1, 9)
             for (key, value), (*place, offset) in zip(offset_records(asked.group_id, entries), entries, strict=True):
                 assert (read_key(key), read_offset_value(value, -1)) == ((asked.group_id, *place), offset)
             offsets.put_written(entries, 5, None)

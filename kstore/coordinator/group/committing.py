@@ -8,6 +8,8 @@
   marker. Until then the offset is unstable (KIP-447).
 - An offset belongs to the id of its topic, so OffsetFetch never returns that of a deleted topic for its successor.
 - In a transaction a producer may commit without member id and generation, because older versions have neither.
+
+`committing_core.pyx` writes the offsets of a valid commit.
 """
 
 from collections.abc import Iterator, Sequence
@@ -15,62 +17,33 @@ from collections.abc import Iterator, Sequence
 from kstore.coordinator.group.classic.group import ClassicGroup
 from kstore.coordinator.group.classic.membership import validate_generation
 from kstore.coordinator.group.classic.rebalance import renew_session
+from kstore.coordinator.group.committing_core import write_offsets
 from kstore.coordinator.group.consumer.group import ConsumerGroup
 from kstore.coordinator.group.consumer.offset_checks import check_commit
 from kstore.coordinator.group.decision_context import (
     DecisionContext,
-    GroupWrite,
     ShardState,
     ShardWrite,
-    commit_append_error,
 )
 from kstore.coordinator.group.group import Group
-from kstore.coordinator.group.newer_groups import NewerGroup
 from kstore.coordinator.group.offsets import GroupOffsets
-from kstore.coordinator.group.offsets_core import Entry, new_entries
-from kstore.coordinator.group.records import NO_EXPIRY, offset_records
-from kstore.coordinator.group.requests import NO_RETENTION_MS, UNKNOWN_MEMBER_ID, CommitRequest
-from kstore.coordinator.group.results import ErrorCodes
+from kstore.coordinator.group.requests import UNKNOWN_MEMBER_ID, CommitRequest
 from kstore.coordinator.group.rows import FetchedTopic
 from kstore.coordinator.group.state import COMPLETING_REBALANCE
 from kstore.coordinator.group.topics import Topics
-from kstore.coordinator.writes import Marker, ProducerEpoch, Ticket
-from kstore.coordinator.writes_core import is_too_long
+from kstore.coordinator.writes import Marker, Ticket
 from kstore.errors import (
     NONE,
-    GroupIdNotFoundError,
     KafkaError,
     RebalanceInProgressError,
     UnknownMemberIdError,
 )
 
-LAST_TIMESTAMP_MS = (1 << 63) - 1
-
 
 def commit(group: Group, request: CommitRequest, context: DecisionContext, ticket: Ticket) -> None:
     """Validates an offset commit and writes its records. Raises KafkaError if the whole request fails."""
     _validate_commit(group, request, context)
-    expire_timestamp_ms = NO_EXPIRY
-    if request.retention_time_ms != NO_RETENTION_MS:
-        expire_timestamp_ms = min(context.wall_ms + request.retention_time_ms, LAST_TIMESTAMP_MS)
-    limit = context.config.offset_metadata_max_bytes
-    entries, codes = new_entries(
-        request.offsets, context.wall_ms, expire_timestamp_ms, lambda text: len(text) > limit or is_too_long(text)
-    )
-    if entries:
-        context.write(OffsetWrite(group, entries, codes, ticket, request.producer))
-    else:
-        context.respond(ticket, codes)
-
-
-def check_not_reserved(newer: NewerGroup | None) -> None:
-    """Refuses a commit that Kafka refuses for its share or streams group."""
-    if newer is None:
-        return
-    if newer.is_share_group:
-        raise GroupIdNotFoundError(f"{newer.group_id!r} is a share group of Kafka, which has no offsets")
-    if newer.is_reserved:
-        raise UnknownMemberIdError(f"{newer.group_id!r} is a streams group of Kafka: only its members may commit")
+    write_offsets(group, request, context, ticket)
 
 
 def _validate_commit(group: Group, request: CommitRequest, context: DecisionContext) -> None:
@@ -94,41 +67,6 @@ def _validate_commit(group: Group, request: CommitRequest, context: DecisionCont
     if group.state is COMPLETING_REBALANCE:
         raise RebalanceInProgressError(f"{group.group_id!r} is waiting for its assignment")
     renew_session(group, member, context)
-
-
-class OffsetWrite(GroupWrite[Group]):
-    """Offsets that are being written. The OffsetCommit response depends on the outcome."""
-
-    __slots__ = ("codes", "ticket")
-
-    def __init__(
-        self, group: Group, entries: list[Entry], codes: ErrorCodes, ticket: Ticket, producer: ProducerEpoch | None
-    ) -> None:
-        super().__init__(group, offset_records(group.group_id, entries), producer)
-        self.codes = codes  # of all offsets in the request, including refused ones
-        self.ticket = ticket
-        group.offsets.pending[self] = entries
-
-    def may_share_batch(self) -> bool:
-        return self.producer is None and self.follows is None
-
-    def on_committed(self, context: DecisionContext, base_offset: int) -> None:
-        entries = self.group.offsets.pending.pop(self)
-        self.group.offsets.put_written(entries, base_offset, None if self.producer is None else self.producer.id)
-        if self.producer is None:
-            context.state.committed_offsets += len(entries)
-        else:
-            context.state.open_transactions.setdefault(self.producer.id, set()).add(self.group.group_id)
-        context.respond(self.ticket, self.codes)
-
-    def on_failed(self, context: DecisionContext, error: KafkaError) -> None:
-        del self.group.offsets.pending[self]
-        error_code = commit_append_error(error).code
-        context.respond(self.ticket, [error_code if code == NONE else code for code in self.codes])
-        context.forget_if_unused(self.group)
-
-    def waiting_tickets(self) -> Iterator[Ticket]:
-        yield self.ticket
 
 
 class TransactionEnd(ShardWrite):

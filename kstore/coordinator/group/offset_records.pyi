@@ -1,8 +1,6 @@
-from collections.abc import Callable
+from kstore.coordinator.group.offsets_core import Entry
+from kstore.coordinator.writes import Record
 
-from kstore._native.codec.wire import Program
-from kstore.coordinator.group.offsets_core import Entry, OffsetAndMetadata
+OFFSET_KEY_VERSION: int
 
-def encode_offsets(
-    group_id: str, entries: list[Entry], key_program: Program, value_program_of: Callable[[OffsetAndMetadata], Program]
-) -> list[tuple[bytes, bytes | None]]: ...
+def offset_records(group_id: str, entries: list[Entry]) -> list[Record]: ...

@@ -1,6 +1,10 @@
 from libc.stdint cimport int32_t, int64_t
 
 
+cdef enum:
+    NO_EXPIRY = -1
+
+
 cdef class OffsetAndMetadata:
     cdef readonly int64_t offset
     cdef readonly int32_t leader_epoch

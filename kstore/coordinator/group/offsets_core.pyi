@@ -1,4 +1,4 @@
-from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
 from typing import Protocol
 
 from kstore.coordinator.group.rows import CommitResult, FetchedTopic, FetchedTopicById
@@ -59,7 +59,7 @@ def new_entries(
     offsets: Iterable[OffsetToCommit],
     commit_timestamp_ms: int,
     expire_timestamp_ms: int,
-    is_too_large: Callable[[str], bool],
+    max_metadata_length: int,
 ) -> tuple[list[Entry], list[int]]: ...
 def with_topic_ids(found: list[FetchedTopic], topics: Mapping[str, Topic]) -> list[FetchedTopicById]: ...
 

@@ -10,6 +10,7 @@ from libc.stdint cimport int32_t, int64_t
 from libc.string cimport memset
 
 from kstore._native.codec.wire cimport Layout, SharedRows, ks_empty_row, new_row
+from kstore.coordinator.writes_core cimport is_too_long
 
 from kstore.coordinator.group import rows
 from kstore.errors import NONE, OffsetMetadataTooLargeError, UnstableOffsetCommitError
@@ -21,7 +22,6 @@ cdef object no_error = NONE
 cdef tuple no_offset = tuple(FetchedOffset(0))
 
 cdef enum:
-    NO_EXPIRY = -1
     SHARED_ROWS = 10_000
     SHARED_SUCCESSES = 1024
 
@@ -158,14 +158,14 @@ cdef inline object commit_result(int32_t partition, object code):
     return successes[partition]
 
 
-def new_entries(offsets, int64_t commit_timestamp_ms, int64_t expire_timestamp_ms, is_too_large):
+def new_entries(offsets, int64_t commit_timestamp_ms, int64_t expire_timestamp_ms, int64_t max_metadata_length):
     """The entries of the offsets whose metadata is not too large, and the error code of each offset."""
     cdef OffsetToCommit offset
     cdef OffsetAndMetadata stored
     cdef list entries = [], codes = []
     for each in offsets:
         offset = <OffsetToCommit?>each
-        if offset.metadata and is_too_large(offset.metadata):
+        if offset.metadata and (len(offset.metadata) > max_metadata_length or is_too_long(offset.metadata)):
             codes.append(OffsetMetadataTooLargeError.code)
             continue
         stored = OffsetAndMetadata.__new__(OffsetAndMetadata)

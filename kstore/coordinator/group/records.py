@@ -1,20 +1,18 @@
 """Keys of `__consumer_offsets`, and the values of committed offsets.
 
-The value of an offset has version 4, whose topic id is a tagged field that Kafka 3.9 skips (KIP-915). Without a topic
-id it has version 3. With its own expiry time it has version 1, which has no topic id
-(GroupCoordinatorRecordHelpers.java). All versions can be read. Each protocol has the values of its groups.
+`offset_records.pyx` writes the values of offsets, and all their versions can be read here. Each protocol has the values
+of its groups.
 """
 
 from struct import Struct
 from typing import NamedTuple
 
-from kstore._native.codec.wire import Program, encode_versioned
-from kstore.coordinator.group.offset_records import encode_offsets
-from kstore.coordinator.group.offsets_core import Entry, OffsetAndMetadata
+from kstore._native.codec.wire import encode_versioned
+from kstore.coordinator.group.offset_records import OFFSET_KEY_VERSION
+from kstore.coordinator.group.offsets_core import OffsetAndMetadata
 from kstore.coordinator.group.tables import encode_key
 from kstore.coordinator.writes import Record
 from kstore.errors import CorruptRecordError, InvalidRequestError, UnsupportedVersionError
-from kstore.model import ZERO_UUID
 from kstore.protocol.messages.group_records import (
     GroupMetadataKey,
     OffsetCommitKey,
@@ -22,12 +20,8 @@ from kstore.protocol.messages.group_records import (
 )
 from kstore.protocol.schema import Message
 
-OFFSET_KEY_VERSION = OffsetCommitKey.max_version
 GROUP_KEY_VERSION = GroupMetadataKey.max_version
 NEWER_RECORD_TYPES = range(3, 24)
-OFFSET_VALUE_VERSION = 3
-OFFSET_VALUE_VERSION_WITH_EXPIRY = 1
-OFFSET_VALUE_VERSION_WITH_TOPIC_ID = 4
 
 NO_EXPIRY = -1
 
@@ -60,17 +54,6 @@ class UnknownKey(NamedTuple):
 def encode_part(message: Message, version: int) -> bytes:
     """A key or a value: the version, and the message in that version."""
     return encode_versioned(message.program(version), message)
-
-
-def offset_records(group_id: str, entries: list[Entry]) -> list[Record]:
-    return encode_offsets(group_id, entries, OffsetCommitKey.program(OFFSET_KEY_VERSION), _value_program)
-
-
-def _value_program(committed: OffsetAndMetadata) -> Program:
-    if committed.expire_timestamp_ms != NO_EXPIRY:
-        return OffsetCommitValue.program(OFFSET_VALUE_VERSION_WITH_EXPIRY)
-    has_id = committed.topic_id != ZERO_UUID
-    return OffsetCommitValue.program(OFFSET_VALUE_VERSION_WITH_TOPIC_ID if has_id else OFFSET_VALUE_VERSION)
 
 
 def offset_tombstone(group_id: str, topic: str, partition: int) -> Record:

@@ -6,10 +6,13 @@ shard has no clock: the caller calls `tick` at `next_deadline_ms`.
 The caller reports the outcome of each write to `on_committed` or `on_append_failed`, in the order of the writes. No
 response depends on records that are not committed yet. While the log is being replayed, the responses are the same as
 Kafka's: Heartbeat succeeds, SyncGroup gets REBALANCE_IN_PROGRESS, and others get COORDINATOR_LOAD_IN_PROGRESS.
+
+`shard_core.pyx` has offset commits, the outcomes of writes, and the checks of every request.
 """
 
 import os
 from collections.abc import Callable, Collection, Iterator, Sequence
+from typing import override
 
 from kstore.common.isolation import isolated
 from kstore.coordinator.group import cleanup, committing, loading, streams_members
@@ -28,22 +31,18 @@ from kstore.coordinator.group.decision_context import (
     STREAMS_SESSIONS,
     SYNC,
     DecisionContext,
-    GroupWrite,
     Metadata,
     ShardState,
-    ShardWrite,
 )
 from kstore.coordinator.group.group import GroupSummary
 from kstore.coordinator.group.requests import (
     UNKNOWN_MEMBER_ID,
-    CommitRequest,
     HeartbeatRequest,
     JoinRequest,
     LeavingMember,
     SyncRequest,
 )
 from kstore.coordinator.group.results import (
-    NO_DECISION,
     Decision,
     GroupDescription,
     LeaveResult,
@@ -51,18 +50,17 @@ from kstore.coordinator.group.results import (
     ListedGroup,
 )
 from kstore.coordinator.group.rows import FetchedTopic
+from kstore.coordinator.group.shard_core import GroupShardCore
 from kstore.coordinator.group.share.group import ShareGroup, find_share_group
 from kstore.coordinator.group.state import COMPLETING_REBALANCE, DEAD, STABLE
 from kstore.coordinator.group.topics import DeletedTopics
 from kstore.coordinator.timers import Key
 from kstore.coordinator.writes import Marker, Ticket
-from kstore.coordinator.writes_core import Write, is_any_too_long, is_too_long
+from kstore.coordinator.writes_core import is_any_too_long
 from kstore.errors import (
     CoordinatorLoadInProgressError,
     GroupIdNotFoundError,
-    IllegalGenerationError,
     InconsistentGroupProtocolError,
-    InvalidGroupIdError,
     InvalidRequestError,
     InvalidSessionTimeoutError,
     KafkaError,
@@ -88,7 +86,7 @@ def random_id() -> str:
     return f"{text[:8]}-{text[8:12]}-4{text[13:16]}-a{text[17:20]}-{text[20:]}"
 
 
-class GroupShard:
+class GroupShard(GroupShardCore):
     def __init__(
         self,
         partition: int,
@@ -97,15 +95,11 @@ class GroupShard:
         *,
         new_id: Callable[[], str] = random_id,
     ) -> None:
-        self.partition = partition
-        self.is_loaded = False
-        # Set if the log could not be read. Requests get this error, because no load is in progress.
-        self.failure: KafkaError | None = None
+        super().__init__(partition, ShardState(config, metadata))
         self._new_id = new_id
-        self.state = ShardState(config, metadata)
         self._replayed_groups: loading.ConsumerGroups = {}
 
-    # --- configuration, time and metrics ---
+    # --- configuration and metrics ---
 
     @property
     def config(self) -> GroupConfig:
@@ -114,19 +108,6 @@ class GroupShard:
     @config.setter
     def config(self, config: GroupConfig) -> None:
         self.state.config = config
-
-    @property
-    def wall_offset_ms(self) -> int:
-        """Wall time minus `monotonic_ms`, in milliseconds."""
-        return self.state.wall_offset_ms
-
-    @wall_offset_ms.setter
-    def wall_offset_ms(self, wall_offset_ms: int) -> None:
-        self.state.wall_offset_ms = wall_offset_ms
-
-    @property
-    def next_deadline_ms(self) -> int | None:
-        return self.state.timers.next_deadline_ms
 
     @property
     def contents(self) -> str:
@@ -178,34 +159,6 @@ class GroupShard:
         self._replayed_groups = {}
         self.is_loaded = False
         return context.decision()
-
-    def _decision(self, context: DecisionContext) -> Decision:
-        context.schedule_expiry()
-        return context.decision()
-
-    # --- writes ---
-
-    def on_committed(self, write: Write, *, base_offset: int, monotonic_ms: int) -> Decision:
-        """Completes `write` after the high watermark has passed its records. `base_offset` is that of their batch."""
-        if isinstance(write, GroupWrite) and write.ends_newer_group:
-            self.state.newer_groups.pop(write.group.group_id, None)
-        return self._finish_write(write, monotonic_ms, base_offset)
-
-    def on_append_failed(self, write: Write, error: KafkaError, monotonic_ms: int) -> Decision:
-        """Fails `write` with `error`, an error of the log. Clients get the matching error of a coordinator."""
-        return self._finish_write(write, monotonic_ms, error)
-
-    def _finish_write(self, write: Write, monotonic_ms: int, outcome: int | KafkaError) -> Decision:
-        """`outcome` is the base offset, or the error."""
-        if not isinstance(write, ShardWrite) or write not in self.state.in_flight:
-            return NO_DECISION  # written before the shard was unloaded
-        del self.state.in_flight[write]
-        context = DecisionContext(self.state, monotonic_ms)
-        if isinstance(outcome, int):
-            write.on_committed(context, outcome)
-        else:
-            write.on_failed(context, outcome)
-        return self._decision(context)
 
     # --- time ---
 
@@ -395,27 +348,6 @@ class GroupShard:
 
     # --- offsets ---
 
-    def commit_offsets(self, ticket: Ticket, request: CommitRequest, monotonic_ms: int) -> Decision:
-        context = DecisionContext(self.state, monotonic_ms)
-        try:
-            self._check_group_id(request.group_id, may_be_empty=request.producer is None)
-            committing.check_not_reserved(self.state.newer_groups.get(request.group_id))
-            group = self.state.groups.get(request.group_id)
-            if type(group) is ShareGroup:
-                raise GroupIdNotFoundError(f"{request.group_id!r} is a share group, which has no committed offsets")
-            if group is None:
-                if request.generation_id >= 0:
-                    kind = GroupIdNotFoundError if request.knows_group_errors else IllegalGenerationError
-                    raise kind(f"there is no group {request.group_id!r}")
-                group = self._create_group(request.group_id, context)
-            try:
-                committing.commit(group, request, context, ticket)
-            finally:
-                context.forget_if_unused(group)
-        except KafkaError as error:
-            context.respond(ticket, error)
-        return self._decision(context)
-
     def end_transaction(self, ticket: Ticket, marker: Marker, monotonic_ms: int) -> Decision:
         """Writes the marker, and then commits or drops the offsets of the transaction."""
         context = DecisionContext(self.state, monotonic_ms)
@@ -518,21 +450,6 @@ class GroupShard:
 
     # --- checks ---
 
-    def _check_group_id(self, group_id: str | None, *, may_be_empty: bool = False) -> None:
-        """Raises KafkaError if the group id is invalid or the shard is not loaded. Very old clients commit offsets with
-        an empty group id, so requests about offsets may have one."""
-        if group_id is None or not (group_id or may_be_empty):
-            raise InvalidGroupIdError("the group id is empty")
-        if is_too_long(group_id):
-            raise InvalidGroupIdError(f"the group id is too long: {len(group_id)} characters")
-        self._check_loaded()
-
-    def _check_loaded(self) -> None:
-        if self.failure is not None:
-            raise type(self.failure)(str(self.failure))  # a new exception, because a raised one keeps its traceback
-        if not self.is_loaded:
-            raise CoordinatorLoadInProgressError(f"partition {self.partition} of the offsets topic is being loaded")
-
     def _check_join(self, request: JoinRequest) -> None:
         config, timeout_ms = self.state.config, request.session_timeout_ms
         if not config.min_session_timeout_ms <= timeout_ms <= config.max_session_timeout_ms:
@@ -547,6 +464,7 @@ class GroupShard:
         if is_any_too_long(texts, UNIQUE_PART_BYTES):
             raise InvalidRequestError("a name of the member is too long for a record")
 
+    @override
     def _create_group(self, group_id: str, context: DecisionContext) -> ClassicGroup:
         group = self.state.groups[group_id] = ClassicGroup(group_id, context.wall_ms)
         return group

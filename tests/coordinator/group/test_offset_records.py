@@ -3,8 +3,9 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
+from kstore.coordinator.group.offset_records import offset_records
 from kstore.coordinator.group.offsets_core import OffsetAndMetadata
-from kstore.coordinator.group.records import NO_EXPIRY, offset_records, read_key, read_offset_value
+from kstore.coordinator.group.records import NO_EXPIRY, read_key, read_offset_value
 from kstore.model import ZERO_UUID
 
 OFFSETS = st.builds(
