@@ -38,6 +38,7 @@ INVERSIONS = {
     "embedded.batch_core": ["embedded.batch"],
     "embedded.shared.appender_core": ["embedded.shared.appender"],
     "replica.leader_core": ["replica.effects", "replica.isr"],
+    "server.coordinators.coordinator_core": ["server.coordinators.coordinator"],
     "server.coordinators.shard_runner_core": ["server.coordinators.shard_runner"],
     "server.handlers.fetch_core": ["server.handlers.fetch"],
     "server.handlers.produce_core": ["server.handlers.produce"],

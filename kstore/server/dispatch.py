@@ -29,7 +29,7 @@ refusals = RateLimitedLogger(log)
 Handler = Callable[[Context, Request], object]
 
 # The most frequent requests have a handler in Cython.
-NATIVE_APIS = (Api.PRODUCE, Api.FETCH, Api.LIST_OFFSETS)
+NATIVE_APIS = (Api.PRODUCE, Api.FETCH, Api.LIST_OFFSETS, Api.OFFSET_COMMIT)
 
 
 def for_brokers_only(handler: Handler) -> Handler:

@@ -25,7 +25,7 @@ from kstore.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFetc
 from kstore.server.coordinators.log_replay import new_last_records
 from kstore.server.handlers.list_offsets import End
 from kstore.server.handlers.list_offsets_core import find_ends, repeated_partitions
-from kstore.server.handlers.offset_commit import TopicResult
+from kstore.server.handlers.offset_commit_core import TopicResult
 from tests.fix_coordinator_log import CoordinatorLog
 from tests.fix_groups import offset_record
 from tests.fuzz.test_parsers import RUNS, Target, attack, batch_with_right_crc, request

@@ -3,19 +3,21 @@
 A group or transactional id belongs to the partition that it hashes to, and the leader of that partition coordinates it.
 A partition with records is loaded in the background when this broker becomes its leader. An empty one is opened at the
 first request (GroupCoordinator.scala, TransactionCoordinator.scala).
+
+`coordinator_core.pyx` passes each request to its shard.
 """
 
 import asyncio
 import math
 from collections import deque
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol, override
 
 from kstore.common.isolation import isolated
 from kstore.errors import KafkaError, NotCoordinatorError
 from kstore.model import TopicPartition
+from kstore.server.coordinators.coordinator_core import CoordinatorCore
 from kstore.server.coordinators.internal_topic import InternalTopic, create_internal_topic, missing_brokers_text
-from kstore.server.java_hash import partition_for
 
 if TYPE_CHECKING:
     from kstore.server.coordinators.shard_runner import ShardRunner
@@ -47,7 +49,7 @@ class Reply(asyncio.Future[Any]):
             self.set_result(result)
 
 
-class Coordinator[Runner: "ShardRunner[Any]"]:
+class Coordinator[Runner: "ShardRunner[Any]"](CoordinatorCore):
     """Runs a shard for each partition of an internal topic that this broker leads.
 
     `new_runner` gets the partition and the leader epoch.
@@ -143,16 +145,11 @@ class Coordinator[Runner: "ShardRunner[Any]"]:
 
     # --- requests ---
 
-    def partition_for(self, key: str) -> int:
-        topic = self._context.topics.image.topics.get(self.topic.name)
-        if topic is None:
-            return partition_for(key, self.topic.partition_count(self._context.config))
-        return partition_for(key, len(topic.partitions))
-
     def runner_for(self, key: str) -> Runner:
         """The runner of the shard that has this group or transactional id. Raises NotCoordinatorError."""
         return self.runner_at(self.partition_for(key))
 
+    @override
     def runner_at(self, index: int) -> Runner:
         """The runner of partition `index`; an empty one is opened on demand. Raises NotCoordinatorError."""
         runner = self._runners.get(index)
@@ -167,13 +164,3 @@ class Coordinator[Runner: "ShardRunner[Any]"]:
     def loaded_runners(self) -> Iterator[Runner]:
         """The runners whose shards are loaded, for metrics."""
         return (runner for runner in self._runners.values() if runner.shard.is_loaded)
-
-    def decide(self, key: str, pending: Completable, call: Callable[[Any, int], Any]) -> None:
-        """Lets the shard decide. `pending` gets the response, now or later."""
-        try:
-            index = self.partition_for(key)
-            runner = self._runners.get(index) or self.runner_at(index)
-        except KafkaError as error:
-            pending.complete(error)
-            return
-        runner.decide(call)

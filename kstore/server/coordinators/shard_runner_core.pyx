@@ -8,6 +8,7 @@ from libc.stdint cimport int64_t
 
 from kstore._native.batches.builder cimport BatchBuilder, plain_builder
 from kstore._native.system_clock cimport monotonic_ms_of, now_ms_of
+from kstore.coordinator.writes_core cimport Write
 from kstore.server.context_fields cimport config_of
 from kstore.server.coordinators.coordinator_append cimport OwnAppend
 
@@ -48,7 +49,7 @@ cdef class ShardRunnerCore:
 
     cdef int carry_out(self, object decision) except -1:
         for write in decision.writes:
-            self.write(write)
+            self.write(<Write?>write)
         send_responses(decision)
         if markers := getattr(decision, "markers", None):
             self.write_markers(markers)
@@ -62,7 +63,7 @@ cdef class ShardRunnerCore:
             self.known_settings, self.known_config = self._settings(), config
         return self.known_settings
 
-    cdef int write(self, object write) except -1:
+    cdef int write(self, Write write) except -1:
         if self._pending and write.may_share_batch() and self._share(write):
             return 0
         if self._shared is not None:

@@ -11,7 +11,7 @@ from kstore.protocol.messages.offset_delete import OffsetDeleteRequest, OffsetDe
 from kstore.server.access.actions import DELETE_GROUP, READ_TOPIC
 from kstore.server.connections.connection import Request
 from kstore.server.context import Context
-from kstore.server.handlers.offset_commit import skipped_code
+from kstore.server.handlers.offset_commit_core import skipped_code
 from kstore.server.responses.pending_response import PendingResponse
 from kstore.server.responses.respond import respond
 

@@ -26,7 +26,7 @@ from kstore.server.access.actions import READ_GROUP, READ_TOPIC, WRITE_TRANSACTI
 from kstore.server.access.authorizer import Authorizer
 from kstore.server.connections.connection import Request
 from kstore.server.context import Context
-from kstore.server.handlers.offset_commit import CheckedOffsets
+from kstore.server.handlers.offset_commit_core import CheckedOffsets, name_topics
 from kstore.server.responses.pending_response import PendingResponse
 from kstore.server.responses.respond import respond, run_for
 from kstore.server.transactions.verification import client_error
@@ -45,8 +45,7 @@ IDS_FROM = 6
 def handle(context: Context, request: Request) -> object:
     asked = TxnOffsetCommitRequest.decode(request.buffer, request.position, request.limit, request.api_version)
     if request.api_version >= IDS_FROM:
-        for topic in asked.topics:
-            topic.name = context.topics.name_of(topic.topic_id)  # type: ignore[assignment]  # None for an unknown id
+        name_topics(context, asked.topics)
     checked = CheckedOffsets(context, asked.topics, denials_of(context.authorizer, request, asked))
     if not checked.offsets:
         return respond(request, answer(checked, [], request.api_version))
