@@ -14,7 +14,9 @@ import sysconfig
 from collections import deque
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from importlib.machinery import ExtensionFileLoader
 
+import crc32c
 import pytest
 
 from kstore.coordinator.transaction.partition_set import PartitionSet
@@ -40,6 +42,11 @@ def test_context_of_ssl_begins_with_the_context_of_openssl():
     assert [each["name"] for each in context.get_ciphers() if each["protocol"] == "TLSv1.3"] == [
         "TLS_AES_128_GCM_SHA256"
     ]
+
+
+def test_function_of_crc32c_is_in_its_compiled_module():
+    assert crc32c.crc32c is crc32c._crc32c.crc32c
+    assert isinstance(crc32c._crc32c.__loader__, ExtensionFileLoader)
 
 
 def test_tuple_has_no_other_field_than_its_cached_hash():

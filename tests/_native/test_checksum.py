@@ -17,7 +17,10 @@ samples = [bytes(range(256)) * count for count in (1, 200, 1000)]
 of_core = [crc32c(data, 7) for data in samples]
 assert "crc32c" not in sys.modules
 use_crc32c_package()
-assert [crc32c(data, 7) for data in samples] == of_core == [sys.modules["crc32c"].crc32c(data, 7) for data in samples]
+assert [crc32c(data, 7) for data in samples] == of_core
+assert "importlib.metadata" not in sys.modules, "the whole package was imported"
+import crc32c as package
+assert [package.crc32c(data, 7) for data in samples] == of_core
 """
 
 

@@ -104,8 +104,23 @@ def use_crc32c_package():
     Until then the C core computes all of them, so that no program waits for this import at startup.
     """
     global _package_crc32c
-    from crc32c import crc32c
-    _package_crc32c = crc32c
+    _package_crc32c = crc32c_extension().crc32c
+
+
+cdef object crc32c_extension():
+    """The compiled module of the package crc32c, or else the whole package.
+
+    The package imports `importlib.metadata` to find its own version, and those modules take 2 MB.
+    """
+    from importlib import import_module, machinery, util
+
+    package = util.find_spec("crc32c")
+    spec = package and machinery.PathFinder.find_spec("crc32c._crc32c", package.submodule_search_locations)
+    if spec is None:
+        return import_module("crc32c")
+    extension = util.module_from_spec(spec)
+    spec.loader.exec_module(extension)
+    return extension
 
 
 cdef uint32_t crc32c_of(const uint8_t *data, Py_ssize_t size, uint32_t before=0) except? 0:
