@@ -6,5 +6,5 @@ time_slices, traffic, topic_stats, apis, config, durations, connections, authent
 metadata, other_brokers, context_fields, core_context, expiring_certificates, filling_disks, retention_notice,
 java_hash, replication, remote, coordinators, groups, transactions, shares, log_dir_moves, context, alter_configs,
 network, responses, dispatch_core, dispatch, handlers, backends, hangs, healing, metrics, background_tasks,
-first_topics, preloading, app, check, main.
+first_topics, annotations, preloading, app, check, main.
 """

@@ -15,6 +15,7 @@ from importlib import import_module
 from kstore._native.batches.batch import use_crc32c_package
 from kstore._native.compression_types import GZIP, LZ4, SNAPPY, ZSTD
 from kstore.protocol.messages import schema
+from kstore.server.annotations import AnnotationDropper
 from kstore.server.context import Context
 from kstore.server.lazy_threads import LazyThreads
 
@@ -102,7 +103,9 @@ async def _run_steps(context: Context, stopping: asyncio.Event) -> Exception | N
 
 
 def _steps(context: Context) -> Iterator[Callable[[], object]]:
+    annotations = AnnotationDropper()
     for name in _modules(context):
+        yield annotations.visit_new_modules  # first, so that the import reuses their memory
         yield partial(import_module, name, "kstore.server")
     for api_key in context.backend.apis:
         yield partial(_load_messages, api_key)

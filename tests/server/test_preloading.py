@@ -156,6 +156,8 @@ def test_import_that_hangs_does_not_prevent_a_clean_stop(tmp_path):
 
 def test_module_that_cannot_be_loaded_is_reported_once(broker, monkeypatch, caplog):
     monkeypatch.setattr(preloading, "DELAY_S", 0)
+    # Other tests in this process read annotations.
+    monkeypatch.setattr(preloading.AnnotationDropper, "visit_new_modules", lambda dropper: None)
     monkeypatch.setattr(preloading, "FOR_ALL", ("first_missing", "second_missing"))
     broker.run(lambda app: preloading.preload(app.context, asyncio.Event()))
     assert caplog.text.count("first_missing") == 1
