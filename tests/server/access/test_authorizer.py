@@ -97,6 +97,21 @@ def test_repeated_heartbeat_is_denied_after_its_acl_was_deleted(admin, alice):
     assert ask(alice, "Heartbeat", 0, **member).error_code == 30
 
 
+def test_repeated_commit_is_denied_after_the_acl_of_its_topic_or_group_was_deleted(admin, alice):
+    def commit(*names):
+        topics = [{"name": name, "partitions": [{"committed_offset": 7}]} for name in names]
+        response = ask(alice, "OffsetCommit", 9, group_id="g", topics=topics)
+        return [topic.partitions[0].error_code for topic in response.topics]
+
+    fill(admin)
+    create_acls(admin, [acl("alice", "Read Group g"), acl("alice", "Read Topic orders")])
+    assert [commit("orders"), commit("orders"), commit("orders", "secret")] == [[0], [0], [0, 29]]
+    delete_acls(admin, resource_name_filter="orders")
+    assert commit("orders") == [29]
+    delete_acls(admin)
+    assert commit("orders") == [30]
+
+
 def test_metadata_creates_only_topics_that_the_client_may_create(secured, admin, alice):
     create_acls(admin, [acl("alice", "Describe Topic *"), acl("alice", "Create Topic orders")])
     ask(alice, "Metadata", 12, topics=[{"name": name} for name in TOPICS])
