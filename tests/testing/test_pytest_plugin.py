@@ -8,7 +8,7 @@ import pytest
 
 def test_nothing_is_imported():
     loaded = {name for name in sys.modules if name.startswith(("kstore", "uvloop", "kazoo"))}
-    assert loaded == {"kstore", "kstore.common.late_imports", "kstore.testing"} | {
+    assert loaded == {"kstore", "kstore.common", "kstore.common.late_imports", "kstore.testing"} | {
         "kstore.testing.child", "kstore.testing.pytest_plugin"
     }
     with pytest.raises(ChildProcessError):
