@@ -54,6 +54,8 @@ BENCHMARKS = {
     "volume-cluster": Benchmark("cloud_volume.cluster", "three brokers on cloud volumes, and a catch-up"),
     "durable": Benchmark("cloud_volume.durable", "the price of flushes for one broker on a cloud volume (4 minutes)"),
     "durable-cluster": Benchmark("cloud_volume.durable_cluster", "the same for three brokers, and Kafka (20 minutes)"),
+    "own-cores": Benchmark("cloud_volume.own_cores", "the highest rates, with clients that need no CPU (20 minutes)"),
+    "pauses": Benchmark("cloud_volume.pauses", "a producer's longest wait with 5,000 partitions (4 minutes)"),
     "compaction": Benchmark("cloud_volume.compaction", "compaction on a cloud volume"),
     "repair": Benchmark("cloud_volume.repair", "the scrub and a repair on cloud volumes (5 minutes)"),
     "hung-disk": Benchmark(
@@ -85,6 +87,7 @@ OPTIONS: dict[str, dict[str, Any]] = {
     "seconds": {"type": float, "help": "the time of each run"},
     "gigabytes": {"type": float, "help": "the amount that the large client writes; the model keeps it in memory"},
     "clients": {"type": int, "help": "the number of clients that come and go"},
+    "partitions": {"type": int, "help": "the number of partitions"},
     "profiler": {"metavar": "COMMAND", "help": "a shell command to start with the measurement; {pids} is replaced"},
 }
 

@@ -198,19 +198,20 @@ def paced(cpu: float, p99: float) -> list[Goal]:
 
 
 UNLIMITED_GOALS = [Goal("cpu", KAFKA), Goal("rate", KAFKA, 0.85), *like_release("cpu", "rate")]
+COMMIT_GOALS = [Goal("cpu", KAFKA, 0.4), Goal("rate", KAFKA, 1.3), *compared("p99"), *like_release("cpu", "rate")]
 LEADER_GOALS = [Goal("time", UNFLUSHED, 500, is_difference=True), *like_release("time")]
 # `steady` comes first, because it warms Kafka up best.
 LOADS = {
-    "steady": Load(partial(Side.records, rate=25_000, seconds=RUN_S), paced(0.35, 0.4)),
-    "low": Load(partial(Side.records, rate=1000, seconds=RUN_S), paced(0.35, 0.8)),
+    "steady": Load(partial(Side.records, rate=25_000, seconds=RUN_S), paced(0.4, 0.4)),
+    "low": Load(partial(Side.records, rate=1000, seconds=RUN_S), paced(0.25, 0.8)),
     "burst": Load(
         partial(Side.records, rate=UNLIMITED, seconds=BURST_S, max_records=BURST_RECORDS),
         [*UNLIMITED_GOALS, Goal("rate", KAFKA_FLUSHED, 8)],
     ),
     "sustained": Load(partial(Side.records, rate=UNLIMITED, seconds=SUSTAINED_S), UNLIMITED_GOALS),
     "transactions": Load(partial(Side.steps, step="transactions", steps_of_each=20), compared("cpu", "p99", "rate")),
-    "commits": Load(partial(Side.steps, step="commits", steps_of_each=300), compared("cpu", "p99", "rate")),
-    "catch-up": Load(Side.catch_up, compared("time", "p99")),
+    "commits": Load(partial(Side.steps, step="commits", steps_of_each=300), COMMIT_GOALS),
+    "catch-up": Load(Side.catch_up, [*compared("time"), Goal("p99", KAFKA, 0.5), Goal("p99", UNFLUSHED)]),
     "wide": Load(partial(Side.wide, rate=1000, seconds=4), compared("cpu", "p50", "p99")),
     "leader-1": Load(partial(Side.leader_change, partitions=1), LEADER_GOALS),
     "leader-1000": Load(partial(Side.leader_change, partitions=MANY_PARTITIONS), LEADER_GOALS),

@@ -16,6 +16,8 @@ UNITS = {
     "p50": "ms",
     "p99": "ms",
     "rate": "in a second",
+    "MB/s": "MB/s",
+    "client": "cores",
     "time": "ms",
     "written": "MB",
     "bytes": "for each",
@@ -104,4 +106,8 @@ def comparisons(key: str, values: Mapping[str, Sequence[float]], goals: Sequence
         else:
             figure = Figure(key, UNITS[key], values[goal.reference], own)
             title, result, text = f"{goal.side} / {goal.reference}", figure.ratio.median, ratio_text(figure)
-        yield [title, text, "" if goal.limit is None else verdict(result, goal.limit, is_more_better=key == "rate")]
+        yield [
+            title,
+            text,
+            "" if goal.limit is None else verdict(result, goal.limit, is_more_better=key in ("rate", "MB/s")),
+        ]

@@ -125,7 +125,8 @@ def why_no_cloud_volume() -> str | None:
 
 
 @contextmanager
-def cloud_volume(gigabytes: int, file_system: str = "ext4") -> Iterator[Volume]:
+def cloud_volume(gigabytes: int, file_system: str = "ext4", *, is_touched: bool = False) -> Iterator[Volume]:
+    """A model that `is_touched` takes all its memory at once, so that no write waits for a page fault."""
     if reason := why_no_cloud_volume():
         sys.exit(reason)
     with ExitStack() as stack:
@@ -134,7 +135,8 @@ def cloud_volume(gigabytes: int, file_system: str = "ext4") -> Iterator[Volume]:
         run("cc", "-O2", "-I/usr/include/fuse3", "-o", program, Path(__file__).with_name("disk.c"), "-lfuse3")
         file.touch()
         # Ctrl-C must not end the disk before its file system is unmounted.
-        server = subprocess.Popen(["nice", "-n", "-10", program, file, str(gigabytes)], start_new_session=True)
+        command = ["nice", "-n", "-10", program, file, str(gigabytes), *["touched"] * is_touched]
+        server = subprocess.Popen(command, start_new_session=True)
         stack.enter_context(server)
         stack.callback(run, "umount", "--lazy", file)
         wait_until(lambda: file.stat().st_size > 0, timeout=30, what="the model of the volume is mounted")

@@ -99,9 +99,9 @@ def summary(run: Run) -> str:
     return f"{run.cpu_per_gb:.2f} s of CPU per GB; others used {run.other_cpus:.1f} CPUs"
 
 
-@contextmanager
-def started(setup: Setup, side: str, pki: Pki) -> Iterator[Side]:
-    broker, port = make_broker(setup.versions[side], setup.workplace / side), free_port()
+def add_tls_listener(broker: Broker, pki: Pki) -> int:
+    """Configures a second listener, and returns its port."""
+    port = free_port()
     listeners = f"PLAINTEXT://{broker.bootstrap},SSL://127.0.0.1:{port}"
     controller = f",CONTROLLER://127.0.0.1:{broker.controller_port}" if isinstance(broker, KafkaBroker) else ""
     broker.overrides |= {
@@ -111,6 +111,13 @@ def started(setup: Setup, side: str, pki: Pki) -> Iterator[Side]:
         "ssl.cipher.suites": SUITE,
         **pki.stores(pki.broker),
     }
+    return port
+
+
+@contextmanager
+def started(setup: Setup, side: str, pki: Pki) -> Iterator[Side]:
+    broker = make_broker(setup.versions[side], setup.workplace / side)
+    port = add_tls_listener(broker, pki)
     try:
         with broker:
             yield Side(broker, TlsListener(f"127.0.0.1:{port}", broker.pid))
