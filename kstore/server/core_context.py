@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING
 
+from kstore._native.log.recent_records import RecentRecords
 from kstore.clock import Clock
 from kstore.replica.manager import ReplicaManager
 from kstore.server.config.endpoints import Endpoint
@@ -60,6 +61,7 @@ class CoreContext(ContextCore):
         "other_brokers",
         "poller",
         "producer_ids",
+        "recent_records",
         "replicas",
         "secured_listeners",
         "start_task",
@@ -81,6 +83,8 @@ class CoreContext(ContextCore):
     effects: Effects
     disk_threads: DiskThreads
     fetch_sessions: FetchSessionCache
+    # The last appends of all logs, for fetches and for the rounds of journals.
+    recent_records: RecentRecords
     flusher: Flusher
     held_writers: HeldWriters
     hung_disks: HungDisks

@@ -104,6 +104,7 @@ cdef class Fetch(Waiter):
     cdef bint is_idle(self, PartitionCore partition, FetchPartition wanted) except -1
     cdef int on_idle(self, PartitionCore partition) except -1
     cdef int check_reader(self, PartitionCore partition, FetchPartition wanted) except -1
+    cdef int64_t room_for(self, LogCore log, FetchPartition wanted) noexcept
     cdef bint read_archive(self, PartitionCore partition, FetchPartition wanted) except -1
     cdef int on_accepted(self, PartitionCore partition, FetchPartition wanted) except -1
     cdef int on_out_of_range(self, PartitionCore partition, FetchPartition wanted, object error) except -1
@@ -123,4 +124,8 @@ cdef class ConsumerFetch(Fetch):
 
 
 cdef class FollowerFetch(Fetch):
-    pass
+    # The partitions of the last read in which the follower lags, the size of their records, and the lag.
+    cdef Py_ssize_t lagging
+    cdef int64_t lagging_size, lag
+
+    cdef void adapt_extra_bytes(self) noexcept

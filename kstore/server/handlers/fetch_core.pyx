@@ -28,7 +28,6 @@ from kstore._native.codec.produce_fetch cimport (
 from kstore._native.libkstore cimport ks_frame_claim
 from kstore._native.lists cimport push, shorten
 from kstore._native.log.log cimport FetchData, LogCore
-from kstore._native.log.recent_records cimport RecentRecords
 from kstore._native.storage.file_records cimport FileSlice
 from kstore._native.system_clock cimport monotonic_ms_of
 from kstore.replica.leader_core cimport LeaderCore, ReplicaState
@@ -64,6 +63,10 @@ cdef enum:
     MAX_CHECKED_BYTES = 16 << 20
     # A connection may always keep a session without an id that has up to so many partitions.
     UNCOUNTED_PARTITIONS = 32
+    # The partitions in which a follower lags fill only so much of a response. On a slow link they get what a fast disk
+    # writes during one round trip, or they would never catch up.
+    LAGGING_BYTES = 1 << 20
+    LAGGING_BYTES_PER_MS = 100_000
 
 
 cdef class FetchHandlerCore(Handler):
@@ -76,7 +79,7 @@ cdef class FetchHandlerCore(Handler):
         self.sessions = context.fetch_sessions
         self.effects = context.effects
         self.quotas = context.quotas.fetch
-        self.recent = RecentRecords()
+        self.recent = context.recent_records
         self.has_store = context.tiering is not None
         self.may_read, self.may_follow, self.cluster_name = may_read, may_follow, cluster_name
 
@@ -309,10 +312,14 @@ cdef class Fetch(Waiter):
         except OffsetOutOfRangeError as error:
             self.on_out_of_range(partition, wanted, error)
             raise
-        cdef int64_t room = min(max(0, self.max_bytes - self.size), <int64_t>wanted.asked.max_bytes)
+        cdef int64_t room = self.room_for(partition.log, wanted)
         if self.is_throttled(partition) or self.read_recent(partition.log, wanted, room):
             return 0
         return self.read_file(partition, wanted, room, wait)
+
+    cdef int64_t room_for(self, LogCore log, FetchPartition wanted) noexcept:
+        """The bytes that this partition may add to the response."""
+        return min(max(0, self.max_bytes - self.size), <int64_t>wanted.asked.max_bytes)
 
     cdef bint read_recent(self, LogCore log, FetchPartition wanted, int64_t room) except -1:
         """True if there are no records, or if all are in the ring and fit into the response.
@@ -715,11 +722,51 @@ cdef class ConsumerFetch(Fetch):
 
 @cython.final
 cdef class FollowerFetch(Fetch):
-    """Reads up to the log end, and tells the leader what the follower has."""
+    """Reads up to the log end, and tells the leader what the follower has.
+
+    Producers wait for the follower's in-sync partitions. These would wait behind a large response for the partitions in
+    which it catches up, and would often find no room in it. So those get only a small part of each response.
+    """
 
     cdef int begin(self) except -1:
+        cdef FetchSession session = self.session
+        cdef int64_t round_trip_ms = max(1, self.monotonic_ms - session.responded_ms)
+        if session.responded_ms:
+            session.round_trip_ms = min(round_trip_ms, session.round_trip_ms or round_trip_ms)
         self.upper_bound = LOG_END
         return 0
+
+    cpdef int read(self, bint wait) except -1:
+        self.lagging = self.lagging_size = self.lag = 0
+        Fetch.read(self, wait)
+        self.session.lags_in_all = self.lagging >= self.session.size
+        return 0
+
+    cdef int read_partition(self, PartitionCore partition, FetchPartition wanted, bint wait) except -1:
+        cdef bint is_lagging = wanted.asked.fetch_offset < partition.log.high_watermark
+        self.lagging += is_lagging
+        Fetch.read_partition(self, partition, wanted, wait)
+        if is_lagging:
+            self.lagging_size += wanted.offsets.size
+            self.lag += partition.log.high_watermark - wanted.asked.fetch_offset
+        return 0
+
+    cdef int64_t room_for(self, LogCore log, FetchPartition wanted) noexcept:
+        """A larger batch still gets its turn, because the partitions that were served move to the end."""
+        cdef int64_t room = Fetch.room_for(self, log, wanted)
+        if wanted.asked.fetch_offset >= log.high_watermark or self.session.lags_in_all or not self.is_incremental:
+            return room
+        cdef int64_t limit = max(<int64_t>LAGGING_BYTES, self.session.round_trip_ms * LAGGING_BYTES_PER_MS)
+        return min(room, max(0, max(limit + self.session.extra_bytes, self.min_bytes) - self.lagging_size))
+
+    cdef void adapt_extra_bytes(self) noexcept:
+        """Raises the limit while producers write faster than it lets the follower catch up, and else lowers it."""
+        cdef FetchSession session = self.session
+        if self.lag >= session.lag > 0:
+            session.extra_bytes = min(2 * session.extra_bytes + LAGGING_BYTES, <int64_t>self.max_bytes)
+        else:
+            session.extra_bytes -= session.extra_bytes // 8
+        session.lag = self.lag
 
     cdef bint is_idle(self, PartitionCore partition, FetchPartition wanted) except -1:
         """True if an in-sync follower has all records and knows the high watermark and log start. This is the case for
@@ -785,6 +832,8 @@ cdef class FollowerFetch(Fetch):
 
     cdef object respond(self):
         self.handler.to_followers.bytes_out += self.size
+        self.session.responded_ms = self.monotonic_ms
+        self.adapt_extra_bytes()
         return Fetch.respond(self)
 
 

@@ -76,6 +76,13 @@ cdef class FetchSession:
     # When it was moved to the end of the cache, and when all partitions were activated.
     cdef int64_t moved_ms
     cdef int64_t fully_checked_ms
+    # For a follower: the time of the last response or 0, and the shortest time from a response to the next request or
+    # 0 if that is unknown. And whether it has lagged in all partitions at the last read.
+    cdef int64_t responded_ms
+    cdef int64_t round_trip_ms
+    cdef bint lags_in_all
+    # The committed records that it lacked at the last response, and the bytes that it gets beyond the usual limit.
+    cdef int64_t lag, extra_bytes
     # Id or name -> SessionTopic, and the number of their partitions that are not forgotten.
     cdef dict topics
     cdef readonly Py_ssize_t size

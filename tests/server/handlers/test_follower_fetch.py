@@ -12,6 +12,7 @@ from unittest.mock import Mock
 import pytest
 
 from kstore._native.codec.produce_fetch import FINAL_EPOCH, NO_SESSION
+from kstore._native.log.recent_records import RecentRecords
 from kstore.clock import ManualClock
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, ClusterImage
 from kstore.errors import TopicAuthorizationError
@@ -96,6 +97,7 @@ class Leader:
             effects=self.effects,
             authorizer=Authorizer(),
             fetch_sessions=self.sessions,
+            recent_records=RecentRecords(),
             node_id=1,
             quotas=ClientQuotas(self.clock, windows=11, window_ms=1000),
             replicas=self.replicas,
@@ -139,8 +141,8 @@ class Leader:
         states = [partition.leader.isr_state for partition in self.replicas if partition.leader is not None]
         return {replica for each in states if each.proposed is not None for replica in each.isr - each.proposed}
 
-    def append(self, number: int) -> None:
-        data = bytearray(batch(b"new"))
+    def append(self, number: int, value: bytes = b"new") -> None:
+        data = bytearray(batch(value))
         partition = self.partitions[place(number)]
         _, effects = partition.append_as_leader(data, 0, len(data), required_acks=1, now_ms=self.clock.now_ms())
         self.effects.deliver(effects)
@@ -883,3 +885,56 @@ def test_partitions_take_turns_in_responses_that_have_room_for_one(leader: Leade
     served = [number for _ in range(6) for number in with_records(consumer.ask(max_bytes=1))]
     assert sorted(served[:3]) == [3, 5, 7]
     assert served[3:] == served[:3]
+
+
+LAGGING, BATCH_BYTES = range(1, MANY), 300_000
+
+
+def catching_up(leader: Leader, batch_bytes: int = BATCH_BYTES) -> Follower:
+    """Broker 2 is in sync only in partition 0. Each other partition has five batches that it lacks."""
+    leader.context.config.fetch_max_bytes = 10 << 20
+    leader.handler = fetch.create_handler(leader.context)
+    follower = settled(leader, 2)
+    for number in LAGGING:
+        for _ in range(5):
+            leader.append(number, bytes(batch_bytes))
+        leader.partitions[place(number)].log.update_high_watermark(5)
+    return follower
+
+
+def sizes_in(response: dict[int, Any]) -> dict[int, int]:
+    return {number: len(each.records) for number, each in response.items() if each.records}
+
+
+def test_partitions_that_catch_up_leave_room_and_time_for_those_in_sync(leader: Leader) -> None:
+    follower = catching_up(leader)
+    leader.append(0)
+    sizes = sizes_in(follower.fetch())
+    assert 0 in sizes
+    assert BATCH_BYTES < sum(sizes.values()) < 1.1 * 2**20
+
+
+def test_slow_link_gets_larger_responses_while_it_catches_up(leader: Leader) -> None:
+    follower = catching_up(leader)
+    leader.clock.advance(milliseconds=80)
+    follower.session_id = follower.session_epoch = 0
+    follower.moved = list(range(MANY))
+    follower.fetch()
+    leader.clock.advance(milliseconds=80)
+    assert sum(sizes_in(follower.fetch()).values()) > 5_000_000
+
+
+def test_follower_catches_up_although_producers_write_more_than_the_limit(leader: Leader) -> None:
+    follower, logs = catching_up(leader), [leader.partitions[place(number)].log for number in LAGGING]
+    for _ in range(60):
+        for number, log in zip(LAGGING, logs, strict=True):
+            leader.append(number, bytes(BATCH_BYTES))
+            log.update_high_watermark(log.log_end_offset)
+        for number, each in follower.fetch().items():
+            follower.ends[number] += max(0, len(each.records or b"") // BATCH_BYTES - 1)
+    assert sum(log.log_end_offset - follower.ends[number] for number, log in zip(LAGGING, logs, strict=True)) < 30
+
+
+def test_each_partition_that_catches_up_gets_its_turn_with_large_batches(leader: Leader) -> None:
+    follower = catching_up(leader, 700_000)
+    assert {number for _ in LAGGING for number in sizes_in(follower.fetch())} == set(LAGGING)
