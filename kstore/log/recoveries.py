@@ -20,7 +20,7 @@ from enum import StrEnum
 from functools import lru_cache
 from typing import NamedTuple
 
-from kstore._native.storage.file import FileHandle, open_to_write
+from kstore._native.storage.file import FileHandle, open_to_write, overwrite_start
 from kstore._native.storage.new_files import open_file
 from kstore._native.system import calls
 from kstore.log.file_table import RECOVERIES_FILE
@@ -120,6 +120,12 @@ class FlushNotes:
 
     def close(self) -> None:
         self._last = None
+
+
+def note_flush(directory: Directory, flushed_offset: int, *, create: bool) -> None:
+    """As `FlushNotes.note`, for a broker. It has too many logs to keep their files open."""
+    if not overwrite_start(f"{directory.path}/{RECOVERIES_FILE}", FLUSHED % flushed_offset) and create:
+        FlushNotes().note(directory, flushed_offset, create=True)
 
 
 def read_flushed_offset(directory: str) -> int:

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from kstore.log.file_table import RECOVERIES_FILE
 from tests.durable.real_cuts import run_kstore
 from tests.fix_broker import LIKE_KAFKA, Client, batch
 from tests.fix_kafka import StartKafka
@@ -29,6 +30,7 @@ def test_kafka_finds_the_epochs_that_the_file_lacks(
             assert [client.produce("t", batch(b"x"), partition=index).error_code for index in range(2)] == [0, 0]
     server.kill()
     (directory / "t-0" / EPOCHS).write_text("0\n1\n1 0\n")
+    (directory / "t-0" / RECOVERIES_FILE).unlink(missing_ok=True)  # A flush notes its end only after the epochs.
     run_kstore("log", "repair", "--execute", directory)  # It must not take the newer epoch for damage.
     (directory / "t-1" / EPOCHS).unlink()
     kafka = start_kafka("3.9.1", directory, overrides={"log.retention.ms": "-1"})  # The records are from 1970.

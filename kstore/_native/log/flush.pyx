@@ -139,7 +139,7 @@ def begin_flush(LogCore log not None, Scope scope=Scope.EVERYTHING):
         job.snapshots = state.snapshots.unsynced
         job.names += state.snapshots.take_unsynced()
         durability.on_names_changed()
-    if log.flush_messages == 1 and not closing and log.log_dir.is_in_cluster:
+    if log.flush_messages == 1 and not closing and log.durable_end() < end_offset and log.log_dir.notes_flushes:
         job.note = durability.flush_note.begin_raising(log.directory, end_offset, not log.log_dir.space.is_short)
     if durability.sealed:
         job.sealed, durability.sealed = durability.sealed, []

@@ -9,7 +9,8 @@ cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t, uint8_t
 from posix.fcntl cimport O_CREAT
-from posix.unistd cimport close
+from posix.fcntl cimport open as open_path
+from posix.unistd cimport close, pwrite
 
 from kstore._native.libkstore cimport (
     ks_file_check_cache,
@@ -29,6 +30,7 @@ cdef extern from "Python.h":
     bytes PyUnicode_EncodeFSDefault(object text)
 
 cdef int READ_FLAGS = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW
+cdef int OVERWRITE_FLAGS = os.O_WRONLY | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK
 
 
 # Directories on file systems that bypass the page cache, each with a slash at its end.
@@ -63,7 +65,25 @@ def count_opened_files():
 
 def open_to_write(str path not None):
     """Opens a regular file that exists. It is closed with the last reference to the result. Raises OSError."""
-    return open_handle(path, os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+    return open_handle(path, OVERWRITE_FLAGS)
+
+
+def overwrite_start(str path not None, bytes content not None):
+    """Writes the first bytes of a file that exists. False if that fails.
+
+    It gives up the GIL only once, because a disk thread may wait long to get it back from a busy event loop.
+    """
+    encoded = PyUnicode_EncodeFSDefault(path)
+    cdef const char *name = encoded
+    cdef const char *data = content
+    cdef Py_ssize_t size = len(content), written = -1
+    cdef int fd
+    with nogil:
+        fd = open_path(name, OVERWRITE_FLAGS)
+        if fd >= 0:
+            written = pwrite(fd, data, size, 0)
+            close(fd)
+    return written == size
 
 
 cdef FileHandle open_handle(str path, int flags, bint wait=True):

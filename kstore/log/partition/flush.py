@@ -104,6 +104,11 @@ def _add_journaled_segment(log: LogState, job: FlushJob) -> bool:
         job.changes = log._durability.changes  # A power cut must not bring it back without its end.
     else:
         job.records.append(segment.records)
+        # Without the entries, `verify` and `repair` need a note of the log's end. It also vouches for the epochs' file.
+        epochs = log.leader_epoch_cache
+        if not (log.log_dir.is_in_cluster or epochs.dirty or epochs._writes):
+            may_create = not log.log_dir.space.is_short
+            job.note = log._durability.flush_note.begin_raising(log.directory, log.durable_offset, may_create)
     return True
 
 

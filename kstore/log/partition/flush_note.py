@@ -1,7 +1,7 @@
-"""The note of the last direct flush of a replica, in `.kstore_recoveries` (rule complete-data).
+"""The note of the last sync of a broker's log, in `.kstore_recoveries` (rules complete-data and known-loss).
 
-The journal shows where a log ended, but not after a direct flush, and the checkpoints are seconds old. Without the
-note, a killed broker would not notice that its last acknowledged batches are gone, and would lead without them.
+The journal shows where a log ended, but not after a sync of its segment, and the checkpoints are seconds old. Without
+the note, a killed broker would not notice that its last acknowledged batches are gone, and would lead without them.
 
 The note is not synced, so it is a lower bound of the log end. A truncation lowers it durably before it removes records.
 """
@@ -10,7 +10,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
-from kstore.log.recoveries import FlushNotes, lower_flushed_offset
+from kstore.log.recoveries import lower_flushed_offset, note_flush
 from kstore.log.storage.files import Directory
 from kstore.model import LONG_MAX
 
@@ -45,7 +45,7 @@ class FlushNote:
         # The offset rises first, so a truncation either sees it or is seen here.
         self._offset = max(self._offset, flushed_offset)
         if truncations == self._truncations:
-            FlushNotes().note(directory, flushed_offset, create=may_create)
+            note_flush(directory, flushed_offset, create=may_create)
 
     def _lower(self, directory: Directory, end_offset: int) -> None:
         lower_flushed_offset(directory.path, end_offset)

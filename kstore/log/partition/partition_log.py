@@ -830,7 +830,7 @@ class PartitionLog(LogState):
             )
         checkpoints = self.log_dir.checkpoints
         lowered = [checkpoints[name].begin_lowering(self.topic_partition, limit) for name, limit in limits.items()]
-        may_have_note = self.log_dir.is_in_cluster and end_offset < self.log_end_offset
+        may_have_note = self.log_dir.notes_flushes and end_offset < self.log_end_offset
         note = self._durability.flush_note.begin_lowering(self.directory, end_offset) if may_have_note else None
         self._durability.checkpoints = [step for step in (*lowered, note) if step is not None]
         if self._durability.checkpoints or self._durability.is_blocking:

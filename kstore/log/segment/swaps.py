@@ -7,7 +7,13 @@ because a segment that lacks its transaction index looks like one without aborte
 import logging
 from collections.abc import Callable
 
-from kstore.log.file_table import CLEANER_NOTES_FILE, PARTITION_METADATA, REINDEX_FILE, REMOVED_TOMBSTONE_FILE
+from kstore.log.file_table import (
+    CLEANER_NOTES_FILE,
+    PARTITION_METADATA,
+    RECOVERIES_FILE,
+    REINDEX_FILE,
+    REMOVED_TOMBSTONE_FILE,
+)
 from kstore.log.storage.directory import (
     CLEANED_SUFFIX,
     DAMAGED_SUFFIX,
@@ -37,6 +43,7 @@ PLAIN_SUFFIXES = (
     PARTITION_METADATA,
     *READER_SUFFIXES,
     CLEANER_NOTES_FILE,
+    RECOVERIES_FILE,
     REMOVED_TOMBSTONE_FILE,
 )
 

@@ -240,6 +240,11 @@ class LogDir(LogDirCore):
         """True if the next start can know that this process has kept rule start-before-unlink."""
         return self.is_in_cluster or self.journal is not None
 
+    @property
+    def notes_flushes(self) -> bool:
+        """True if its logs note how far their segments are synced (`flush_note.py`). The library has its own notes."""
+        return self.is_in_cluster or self.journal is not None
+
     def collect_changes(self) -> int:
         """Passes the changed partitions on. Returns a number that stays the same as long as no log changes."""
         if self.changed_partitions:
