@@ -37,7 +37,8 @@ def _reason(log: PartitionLog) -> str:
     whole = f"only whole segments are deleted, and its oldest has {size_text(first.size)}"
     if log.may_be_tiered:
         return "only uploaded records leave the disk"
-    if log.end_of(first) > log.high_watermark:
+    # The active segment nearly always has some, which are committed a moment later.
+    if log.end_of(first) > log.high_watermark and first is not log.segments.active:
         return "its oldest segment has records that are not committed yet"
     if log.log_start_offset > first.base_offset:
         return whole
