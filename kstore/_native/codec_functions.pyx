@@ -1,7 +1,8 @@
-"""Finds the public C function of lz4 in its Python package, or in the library that the package links to.
+"""Finds the public C functions of lz4 in its Python package, or in the library that the package links to.
 
-A build of the package may hide it. The reader in `decompression.pyx` then uses the Python interface. No other copy of
-the library is searched, because another version might accept data that the package refuses.
+A build of the package may hide them. The reader in `decompression.pyx` then uses the Python interface, and a journal
+compresses nothing. No other copy of the library is searched, because another version might accept data that the
+package refuses.
 """
 
 from libc.stdint cimport uintptr_t
@@ -32,6 +33,11 @@ cdef ks_lz4_decoder find_lz4() except? NULL:
         lz4_decoder = NULL if path is None else <ks_lz4_decoder> address_of(path, "LZ4_decompress_safe")
         has_sought_lz4 = True
     return lz4_decoder
+
+
+cdef lz4_encoder find_lz4_encoder() except? NULL:
+    path = compression.lz4_module_path()
+    return NULL if path is None else <lz4_encoder> address_of(path, "LZ4_compress_default")
 
 
 def has_functions(codec):

@@ -44,6 +44,8 @@ CLEANER_CHECK_MS = 500
 # Tasks wake at multiples of this time. A wake-up with cold caches costs more than most tasks, so they share one.
 BEAT_MS = 250
 SCRUB_RETRY_S = 60
+# Beside a busy journal, background flushes pause for so many times as long as they have taken.
+FLUSH_PAUSE_FACTOR, MAX_FLUSH_PAUSE_S = 3, 0.15
 
 
 def pause_ms(now_ms: float, interval_ms: int) -> float:
@@ -58,6 +60,11 @@ def flushes_records(work: Work) -> TypeGuard[FlushWork]:
 def has_deadline(work: Work) -> bool:
     """True for the flush of a log with `flush.ms`, which must not fall behind however many such logs there are."""
     return flushes_records(work) and work.log.config.flush_ms != LONG_MAX
+
+
+def can_wait(work: Work) -> bool:
+    """True for a flush that only shortens the next recovery."""
+    return flushes_records(work) and not has_deadline(work) and not work.job.sealed
 
 
 def space_checks(context: Context) -> list[SpaceCheck]:
@@ -265,16 +272,26 @@ class Tasks:
             self._retaining = None
 
     async def _flush_rest(self) -> None:
-        """Runs the flushes and syncs that are due, as fast as the disk takes them."""
+        """Runs the flushes and syncs that are due, as fast as the disk takes them beside the journals."""
         logs, slices = self._context.replicas.logs, TimeSlices()
         try:
             while logs.has_pending_flushes and not self._stopping:
                 if due := logs.continue_flushes():
-                    await self._start_work([[work] for work in due])
+                    await self._flush_beside_journals(due)
                 else:
                     await slices.give_way()
         finally:
             self._flushing = None
+
+    async def _flush_beside_journals(self, due: list[Work]) -> None:
+        """Leaves most of the time to the rounds that clients wait for. Otherwise the minute's flush of thousands of
+        logs takes all requests of a cloud volume, and fills the file system's own journal, which blocks each append."""
+        journals, loop = self._context.journals, self._context.loop
+        log_dirs = {work.log.log_dir for work in due if flushes_records(work)}
+        rounds, began_s = journals.count_rounds(log_dirs), loop.time()
+        await self._start_work([[work] for work in due])
+        if journals.count_rounds(log_dirs) != rounds and all(map(can_wait, due)):
+            await sleep(min(FLUSH_PAUSE_FACTOR * (loop.time() - began_s), MAX_FLUSH_PAUSE_S))
 
     async def _finish_rest(self) -> None:
         """Waits for the retention and the flushes that run beside the ticks."""

@@ -1,6 +1,8 @@
 """Lives of a durable broker, which end with a kill or a power cut at a random sync, also during the start.
 
 python -m tests.durable.lives SEED [MUTANT]        with `chaos/watched_syncs.c` in LD_PRELOAD
+
+With an odd seed, the broker often changes between its journal and rounds of syncs.
 """
 
 import logging
@@ -10,7 +12,7 @@ import signal
 import sys
 import tempfile
 import traceback
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from itertools import count
 from pathlib import Path
 
@@ -22,6 +24,7 @@ from tests.durable.disk import Disk
 from tests.durable.ledger import Ledger
 from tests.durable.life import DIRECTORIES, Life, content_of
 from tests.durable.mutants import MUTANTS
+from tests.durable.small_rounds import small_rounds
 
 LIVES, STEPS = 10, 150
 UNLIMITED = 10**9
@@ -133,5 +136,6 @@ class Machine:
 if __name__ == "__main__":
     for name in sys.argv[2:]:
         MUTANTS[name]()
-    with tempfile.TemporaryDirectory(dir="/dev/shm") as directory:
-        Machine(Path(directory), int(sys.argv[1])).run()
+    seed = int(sys.argv[1])
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as directory, small_rounds(900) if seed % 2 else nullcontext():
+        Machine(Path(directory), seed).run()

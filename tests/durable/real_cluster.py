@@ -17,6 +17,7 @@ from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.terminal.errors import CommandError
 from kstore.log.file_table import JOURNAL_DIR
 from kstore.model import NO_LEADER
+from tests.durable import small_rounds
 from tests.durable.machine import cut_power, new_disk
 from tests.durable.real_cuts import AFTER_A_CUT, WAIT_S, damage_of, errors_in, run_kstore
 from tests.judge.java import JudgeError, wait_until
@@ -60,7 +61,8 @@ class Broker(KstoreServer):
 
 
 class RealCluster(Cluster):
-    """Each start of a broker has its own output file."""
+    """Each start of a broker has its own output file. After every second one, the broker often changes between its
+    journal and rounds of syncs."""
 
     def __init__(self, directory, disks, controller_disk, *, has_kraft):
         self.disks, self._controller_disk = dict(zip(IDS, disks, strict=True)), controller_disk
@@ -136,7 +138,9 @@ class RealCluster(Cluster):
 
     def _with_new_output(self, number):
         broker = self.brokers[number]
-        broker.log_file = broker.log_file.with_name(f"{next(self._starts):04}.log")
+        start = next(self._starts)
+        broker.log_file = broker.log_file.with_name(f"{start:04}.log")
+        broker.wrapper = () if start % 2 else small_rounds.WRAPPER
         if number in self._faulty:
             self._faulty_starts.add(broker.log_file)
         return broker
@@ -190,6 +194,9 @@ class RealCluster(Cluster):
     def seconds_since_registration(self, numbers):
         times = [REGISTERED.findall(self.brokers[number].log_text())[-1] for number in numbers]
         return time() - max(datetime.fromisoformat(each).timestamp() for each in times)
+
+    def has_said(self, words):
+        return any(words in file.read_text() for file in self.directory.glob("broker-*/*.log"))
 
     def alarms(self):
         """The errors and the warnings of a loss in all outputs. Only a broker with a faulty disk may report that."""

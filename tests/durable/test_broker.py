@@ -109,10 +109,19 @@ def test_offsets_transactions_and_shares_are_durable_when_they_are_acknowledged(
     queue.close()
 
 
-def test_large_append_is_flushed_directly(broker):
+def test_large_append_is_written_only_into_its_segment(broker):
     fill(broker)
     assert produce(broker, bytes(200_000)) == 0
     assert (journal_of(broker).fallbacks["large"], logs_of(broker)["t", 0].recovery_point) == (1, 4)
+
+
+def test_round_takes_its_records_from_memory(broker):
+    fill(broker)
+    records = logs_of(broker)["t", 0].segments.active.records
+    with open(records.path, "r+b", opener=lambda path, _: os.open(path, os.O_WRONLY)) as unreadable:
+        os.dup2(unreadable.fileno(), records.fileno())
+    assert produce(broker, b"from memory") == 0
+    assert b"from memory" in stored(broker)
 
 
 def test_abort_is_flushed_directly_with_its_index(broker, client):
@@ -152,6 +161,14 @@ def test_records_leave_the_journal_of_an_idle_broker(broker):
         broker.clock.advance(milliseconds=journal_keeper.MAX_AGE_MS)
         wait_until(lambda: current.salt not in salts and journal_of(broker).ready, timeout=30, what="the checkpoint")  # noqa: B023
     wait_until(lambda: SECRET not in stored(broker), timeout=30, what="the journal is erased")
+
+
+def test_verify_notices_a_lost_end_after_its_entries_have_left_the_journal(broker, tmp_path):
+    fill(broker)
+    wait_through_ages(broker, lambda: SECRET not in stored(broker))
+    crashed = broker._host.call_locked(partial(copy_as_original, tmp_path / "data", tmp_path / "crashed"))
+    os.truncate(segment := crashed / "t-0" / FIRST, segment.stat().st_size * 2 // 3)
+    assert [each for each in kstore.verify(crashed) if each.is_damage]
 
 
 def test_deleted_topic_leaves_the_journal_at_once_and_the_next_one_after_a_pause(broker):

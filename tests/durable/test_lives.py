@@ -22,7 +22,7 @@ def live(seed, *mutants):
     return subprocess.run(command, cwd=REPOSITORY, env=environment, capture_output=True, text=True, timeout=600)
 
 
-@pytest.mark.parametrize("seed", first_cases(1, range(amount(3, long=100))))
+@pytest.mark.parametrize("seed", first_cases(2, range(amount(4, long=100))))
 def test_nothing_is_lost_and_no_alarm_is_raised(seed):
     done = live(seed)
     assert done.returncode == 0, done.stderr

@@ -10,6 +10,7 @@ import pytest
 
 from benchmarks.cloud_volume.leader_change import FILLER, change_leader
 from benchmarks.side_by_side.cluster import IDS, rotated
+from kstore.server.waiting.sync_rounds import CHANGES
 from tests.durable.real_cluster import IS_LONG, real_cluster
 from tests.durable.real_cuts import PARTITIONS, Clients, damage_of
 from tests.judge.java import wait_until
@@ -173,5 +174,6 @@ def test_nothing_is_lost_and_no_alarm_is_raised(controller, file_system, tmp_pat
             assert not damage_of(broker)
         print(f"{clients.progress=}, {outages.return_times_s=}")
         assert cluster.alarms() == []
+        assert all(map(cluster.has_said, CHANGES.values()))
         assert cluster.replays, "no cut has left records only in a journal"
         assert not IS_LONG or max(outages.return_times_s) < RETURN_S

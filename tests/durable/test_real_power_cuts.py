@@ -1,4 +1,7 @@
-"""A durable broker loses power on real file systems, while librdkafka writes, commits and runs transactions."""
+"""A durable broker loses power on real file systems, while librdkafka writes, commits and runs transactions.
+
+In every second life, it often changes between its journal and rounds of syncs.
+"""
 
 import random
 import shutil
@@ -6,6 +9,8 @@ import shutil
 import pytest
 
 from benchmarks.cloud_volume.volume import cloud_volume, loop_volume
+from kstore.server.waiting.sync_rounds import CHANGES
+from tests.durable import small_rounds
 from tests.durable.crashed import durable_broker, produce, values
 from tests.durable.machine import cut_power
 from tests.durable.real_cuts import AFTER_A_CUT, PARTITIONS, WAIT_S, Clients, damage_of, errors_in
@@ -44,8 +49,14 @@ def test_nothing_is_lost_and_no_alarm_is_raised(file_system, tmp_path):
                     damage = damage_of(server)
                     assert damage <= AFTER_A_CUT
                     replays += "journal" in damage
+                    server.wrapper = () if life % 2 else small_rounds.WRAPPER
                     server.start()
                 clients.wait_for_progress(chance)
+                wait_until(
+                    lambda: all(change in server.log_text() for change in CHANGES.values()),
+                    timeout=WAIT_S,
+                    what="the broker has changed in both directions",
+                )
             clients.check()
             server.stop()
         assert errors_in(server.log_text()) == []

@@ -18,10 +18,13 @@ from kstore.log.journal import journal_file
 from kstore.log.storage.disk_space import KIB, MIB
 from kstore.server.waiting import journal_keeper
 from kstore.server.waiting.round_writer import RoundWriter
+from tests.durable.small_rounds import small_rounds
 from tests.sim.disk import Disks
 
 # The smallest files are full after 30 rounds, and the largest ones mostly reach their age first.
 FILE_SIZES = (256 * KIB, MIB, MIB, 4 * MIB)
+# With an even seed, a log with one of these sizes is large enough for a round of syncs.
+LARGE_LOG_SIZES = (100, 160, 300)
 LARGE_DISK = SimpleNamespace(total=1 << 40, available=1 << 40)
 
 
@@ -65,4 +68,6 @@ def simulated_journals(disks: Disks, seed: int) -> Iterator[None]:
             patch.object(calls, "sync_data", lambda descriptor: disks.on_synced(path_of(descriptor))),
         ):
             stack.enter_context(patched)
+        if seed % 2 == 0:
+            stack.enter_context(small_rounds(random.Random(f"rounds {seed}").choice(LARGE_LOG_SIZES)))
         yield

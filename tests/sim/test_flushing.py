@@ -2,6 +2,7 @@
 
 import os
 import random
+from itertools import pairwise
 from types import SimpleNamespace
 from unittest.mock import patch
 
@@ -11,6 +12,7 @@ from kstore._native.batches.builder import BatchBuilder
 from kstore.log.file_table import HIGH_WATERMARK_CHECKPOINT
 from kstore.model import TopicPartition
 from kstore.server.waiting import journal_keeper
+from kstore.server.waiting.sync_rounds import SyncRounds
 from tests.marks import amount, first_cases
 from tests.sim import clients
 from tests.sim.flushing import FlushingWorld, flushing_plan_of
@@ -32,6 +34,18 @@ def test_nothing_is_lost_and_no_alarm_is_raised_when_all_brokers_lose_power(seed
     assert outcome.violation is None, "\n".join(outcome.story)
     assert outcome.counts["acknowledged"] > 100
     assert outcome.counts["faults"]["blackout"] > 0
+
+
+def test_nothing_is_lost_while_the_brokers_change_between_the_journal_and_syncs():
+    def note_way(rounds):
+        ways.append(rounds.choice.writes_once)
+        follow_choice(rounds)
+
+    ways, follow_choice = [], SyncRounds._follow_choice
+    with patch.object(SyncRounds, "_follow_choice", note_way):
+        outcome = FLUSHING.simulate(flushing_plan_of(2))
+    assert outcome.violation is None, "\n".join(outcome.story)
+    assert sum(before != after for before, after in pairwise(ways)) > 30
 
 
 @pytest.mark.slow

@@ -2,12 +2,15 @@ from abc import abstractmethod
 from collections.abc import Callable
 from typing import final
 
+from kstore._native.log.recent_records import RecentRecords
 from kstore._native.storage.file import FileHandle
 from kstore.log.journal.journal_file import JournalFile
 from kstore.log.partition.log_state import LogState
 from kstore.log.storage.log_dir import LogDir
 
 BLOCK_BYTES: int
+COMPRESSED_FLAG: int
+MAX_ENTRY_BYTES: int
 MAX_ROUND_BYTES: int
 
 @final
@@ -40,9 +43,19 @@ class JournalFileCore:
 
 class JournalCore:
     log_dir: LogDir
+    recent: RecentRecords
     current: JournalFile | None
     max_file_bytes: int
     on_waiting: Callable[[], object]
+    on_unsynced: Callable[[], object]
+    max_offered_bytes: int
+    max_entry_bytes: int
+    @property
+    def unsynced(self) -> list[LogState]: ...
+    @property
+    def unsynced_bytes(self) -> int: ...
+    def compress_from(self, min_round_bytes: int | None) -> None: ...
+    def take_unsynced(self) -> tuple[list[LogState], int]: ...
     @property
     def voids(self) -> dict[LogState, int]: ...
     @property

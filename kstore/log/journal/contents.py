@@ -4,17 +4,20 @@ A power cut can tear only the last round, which is not acknowledged yet. An inva
 damage.
 """
 
+import errno
 import os
 from array import array
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from io import FileIO
-from itertools import takewhile
+from itertools import batched, takewhile
 from struct import Struct
 from typing import NamedTuple
 
+import lz4.block
+
 from kstore._native.batches.batch import LOG_OVERHEAD
-from kstore._native.log.journal import BLOCK_BYTES
+from kstore._native.log.journal import BLOCK_BYTES, COMPRESSED_FLAG, MAX_ENTRY_BYTES
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE
 from kstore.log.journal.layout import ENTRY, ROUND
 from kstore.log.journal.presence import file_paths, is_being_removed
@@ -34,6 +37,23 @@ class BatchEnd(NamedTuple):
     offset: int
 
 
+class Piece(NamedTuple):
+    """The first `size` bytes of an entry's batches. `stored_size` is the field of the entry, with its flag."""
+
+    descriptor: int
+    at: int
+    stored_size: int
+    size: int
+
+    def read(self) -> bytes:
+        """Raises OSError."""
+        stored = os.pread(self.descriptor, self.stored_size & ~COMPRESSED_FLAG, self.at)
+        batches = _decompressed(stored) if self.stored_size & COMPRESSED_FLAG else stored
+        if len(batches) < self.size:
+            raise OSError(errno.EIO, f"the journal's entry at position {self.at} has changed since it was checked")
+        return batches[: self.size]
+
+
 class Run:
     """Consecutive entries of one segment. The segment was durable up to `position` when the first one was written."""
 
@@ -43,30 +63,30 @@ class Run:
         self.base_offset = base_offset
         self.first_offset = self.end_offset = first_offset
         self.position = self.end = position
-        # The descriptor, the position in the journal and the size of each entry.
+        # The fields of each Piece, because a journal may have millions.
         self._pieces = array("I")
 
-    def add(self, descriptor: int, at: int, size: int, end_offset: int) -> None:
-        self._pieces.extend((descriptor, at, size))
-        self.end += size
+    def add(self, piece: Piece, end_offset: int) -> None:
+        self._pieces.extend(piece)
+        self.end += piece.size
         self.end_offset = end_offset
 
     def cut(self, offset: int) -> None:
         """Drops the batch with this offset, and all later ones. Raises OSError."""
-        pieces, self._pieces = iter(self._pieces), array("I")
+        pieces, self._pieces = _pieces_in(self._pieces), array("I")
         self.end, self.end_offset = self.position, self.first_offset
-        for descriptor, at, size in zip(pieces, pieces, pieces, strict=True):
-            kept = list(takewhile(lambda end: end.offset <= offset, _batch_ends(os.pread(descriptor, size, at))))
+        for piece in pieces:
+            kept = list(takewhile(lambda end: end.offset <= offset, _batch_ends(piece.read())))
             if kept:
-                self.add(descriptor, at, kept[-1].position, kept[-1].offset)
-            if not kept or kept[-1].position < size:
+                self.add(piece._replace(size=kept[-1].position), kept[-1].offset)
+            if not kept or kept[-1].position < piece.size:
                 return
 
     def chunks(self) -> Iterator[tuple[int, bytes]]:
         """Whole batches, each time with their position in the segment. Raises OSError."""
-        numbers, position, chunk = iter(self._pieces), self.position, bytearray()
-        for descriptor, at, size in zip(numbers, numbers, numbers, strict=True):
-            chunk += os.pread(descriptor, size, at)
+        position, chunk = self.position, bytearray()
+        for piece in _pieces_in(self._pieces):
+            chunk += piece.read()
             if len(chunk) >= CHUNK_BYTES:
                 yield position, bytes(chunk)
                 position += len(chunk)
@@ -151,15 +171,17 @@ class Contents(ExitStack):
             if not size and (base_offset, position) == (0, 0) and 0 <= first_offset == end_offset:
                 self._void(LogId(topic_id, partition), first_offset)
                 continue
-            if at + size > len(content) or not 0 <= base_offset <= first_offset < end_offset:
+            end = at + (size & ~COMPRESSED_FLAG)
+            if end > len(content) or not 0 <= base_offset <= first_offset < end_offset:
                 return False
-            if [*_batch_ends(memoryview(content)[at : at + size])][-1:] != [(size, end_offset)]:
+            batches = _decompressed(content[at:end]) if size & COMPRESSED_FLAG else content[at:end]
+            if [*_batch_ends(batches)][-1:] != [(len(batches), end_offset)]:
                 return False
             runs = self.runs.setdefault(LogId(topic_id, partition), [])
             if not runs or runs[-1].end != position or runs[-1].base_offset != base_offset:
                 runs.append(Run(base_offset, first_offset, position))
-            runs[-1].add(descriptor, round_position + at, size, end_offset)
-            at += size
+            runs[-1].add(Piece(descriptor, round_position + at, size, len(batches)), end_offset)
+            at = end
         return at == len(content)
 
     def _void(self, log_id: LogId, offset: int) -> None:
@@ -170,7 +192,18 @@ class Contents(ExitStack):
             self.runs[log_id] = runs
 
 
-def _batch_ends(batches: bytes | memoryview) -> Iterator[BatchEnd]:
+def _pieces_in(fields: array[int]) -> Iterator[Piece]:
+    return map(Piece._make, batched(fields, len(Piece._fields), strict=True))
+
+
+def _decompressed(block: bytes) -> bytes:
+    """Nothing if the block is damaged."""
+    with suppress(lz4.block.LZ4BlockError):
+        return bytes(lz4.block.decompress(block, uncompressed_size=MAX_ENTRY_BYTES))
+    return b""
+
+
+def _batch_ends(batches: bytes) -> Iterator[BatchEnd]:
     """It stops at a batch whose offset does not increase. The CRCs of the batches do not cover their offsets."""
     at = end_offset = 0
     while at + BATCH_START.size <= len(batches):

@@ -23,7 +23,7 @@ def journal_metrics(context: Context) -> Iterator[Metric]:
         "kstore_journal_fallbacks",
         "Flushes of single partitions in place of a round: the journal was absent or full (no_room), the"
         " flush was the first in its segment (new_segment), it had an abort marker (abort), or"
-        " it had over 128 KiB (large)",
+        " it was so large that it was written only into its segment (large)",
         labels=[*labels, "reason"],
     )
     for log_dir, keeper in context.journals.keepers.items():

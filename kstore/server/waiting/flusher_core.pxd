@@ -1,5 +1,6 @@
 cimport cython
 
+from kstore._native.log.journal cimport JournalCore
 from kstore.replica.partition_core cimport PartitionCore
 from kstore.server.connections.connection cimport Connection
 from kstore.server.durations cimport Durations
@@ -21,6 +22,9 @@ cdef class FlushRequest:
     cdef bint is_direct
     cdef Py_ssize_t remaining
     cdef dict errors
+    # A shared wait has a pair (end offsets, on_done) for each request, and the journal whose next round they need.
+    cdef list sharers
+    cdef JournalCore journal
 
 
 cdef class FlusherCore:
@@ -33,12 +37,22 @@ cdef class FlusherCore:
     # The last connection that got a response after a flush while its window was full, or None.
     # `round_writer_core.pyx` uses it.
     cdef Connection refilling
+    # The shared wait that takes further requests, or None.
+    cdef FlushRequest shared
 
     cdef bint start(self, dict end_offsets, object on_done, object on_each, bint is_direct) except -1
-    cdef int advance(self, FlushRequest request, PartitionCore partition, list jobs) except -1
+    cdef bint add(self, FlushRequest request, object partitions) except -1
+    cdef JournalCore common_journal(self, dict end_offsets)
+    cdef bint share(self, JournalCore journal, dict end_offsets, object on_done) except -1
+    cdef FlushRequest close_shared(self, JournalCore journal)
+    cdef int dissolve(self, FlushRequest shared) except -1
+    cdef int advance(self, FlushRequest request, PartitionCore partition, list jobs, bint may_join) except -1
     cdef bint is_durable(self, FlushRequest request, PartitionCore partition) except -1
-    cdef int wait(self, FlushRequest request, PartitionCore partition, list jobs) except -1
+    cdef int wait(self, FlushRequest request, PartitionCore partition, list jobs, bint may_join) except -1
     cdef int submit(self, list jobs) except -1
+    cdef list take_waiters(self, list logs)
     cpdef int _resume(self, list logs) except -1
-    cdef int on_flushed(self, list jobs, object failure) except -1
+    cpdef int on_flushed(self, list jobs, object failure) except -1
     cpdef int _continue(self, list waiters, list ended) except -1
+    cdef list advance_all(self, list waiters, list ended, bint may_join)
+    cdef int end_all(self, list ended) except -1

@@ -1,7 +1,9 @@
 from abc import abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from kstore.errors import KafkaError
+from kstore.log.partition.flush_job import FlushJob
+from kstore.log.partition.log_state import LogState
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.replica.partition import Partition
 from kstore.server.durations import Durations
@@ -20,6 +22,8 @@ class FlusherCore:
         on_each: Callable[[Partition, KafkaError | None], object] | None = None,
         is_direct: bool = False,
     ) -> None: ...
+    def begin_syncs(self, logs: Sequence[LogState]) -> list[tuple[PartitionLog, FlushJob]]: ...
+    def on_flushed(self, jobs: list[tuple[PartitionLog, FlushJob]], failure: BaseException | None) -> int: ...
     def _continue(self, waiters: list[tuple[FlushRequest, Partition]], ended: list[FlushRequest]) -> int: ...
 
     # The steps that `Flusher` in `flusher.py` adds:

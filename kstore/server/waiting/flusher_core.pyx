@@ -23,7 +23,7 @@ cdef enum:
 
 @cython.final
 cdef class FlushRequest:
-    """The partitions that one caller waits for."""
+    """The partitions that one caller waits for, or the sharers of one round."""
 
 
 @cython.final
@@ -61,6 +61,12 @@ cdef FlushGroup new_group(FlusherCore flusher, list jobs, bint is_even):
     return group
 
 
+cdef FlushRequest new_request(dict end_offsets, object on_done):
+    cdef FlushRequest request = FlushRequest.__new__(FlushRequest)
+    request.end_offsets, request.on_done, request.errors = end_offsets, on_done, {}
+    return request
+
+
 cdef class FlusherCore:
     def __cinit__(self):
         self._flush_ns = GROUP_NS
@@ -77,22 +83,81 @@ cdef class FlusherCore:
 
     cdef bint start(self, dict end_offsets, object on_done, object on_each, bint is_direct) except -1:
         """True if it has begun a direct flush. The wait of a follower also ends when its records are truncated."""
-        cdef FlushRequest request = FlushRequest.__new__(FlushRequest)
-        request.end_offsets, request.on_done, request.on_each = end_offsets, on_done, on_each
-        request.is_direct, request.remaining, request.errors = is_direct, len(end_offsets), {}
+        cdef JournalCore journal = self.common_journal(end_offsets) if on_each is None and not is_direct else None
+        if journal is not None:
+            return self.share(journal, end_offsets, on_done)
+        cdef FlushRequest request = new_request(end_offsets, on_done)
+        request.on_each, request.is_direct = on_each, is_direct
+        return self.add(request, end_offsets)
+
+    cdef bint add(self, FlushRequest request, object partitions) except -1:
         cdef list jobs = []
-        for partition in end_offsets:
-            self.advance(request, <PartitionCore?>partition, jobs)
+        request.remaining += len(partitions)
+        for partition in partitions:
+            self.advance(request, <PartitionCore?>partition, jobs, may_join=True)
         self.submit(jobs)
         if not request.remaining:
             self._loop.call_soon(self._continue, [], [request])
         return len(jobs) > 0
 
-    cdef int advance(self, FlushRequest request, PartitionCore partition, list jobs) except -1:
-        """Ends the wait for one partition, or lets it wait for a flush. A new flush is added to `jobs`."""
+    # --- the wait that the requests of one round share (rule shared-wait) ---
+
+    cdef JournalCore common_journal(self, dict end_offsets):
+        """The journal whose next round is all that the partitions lack. None if they cannot join the shared wait."""
+        cdef JournalCore journal = None if self.shared is None else self.shared.journal
+        cdef PartitionCore partition
+        cdef int64_t end_offset
+        if self._held or not end_offsets or (self.shared is not None and self.shared.errors):
+            return None
+        for partition, end_offset in end_offsets.items():
+            if journal is None:
+                journal = <JournalCore>partition.log.log_dir.journal
+            if journal is None or not journal.takes(partition.log) or partition.log.durable_end() >= end_offset:
+                return None
+        return journal
+
+    cdef bint share(self, JournalCore journal, dict end_offsets, object on_done) except -1:
+        if self.shared is None:
+            self.shared = new_request({}, None)
+            self.shared.journal, self.shared.sharers = journal, []
+        cdef FlushRequest shared = self.shared
+        cdef list added = None
+        shared.sharers.append((end_offsets, on_done))
+        for partition, end_offset in end_offsets.items():
+            if (known := shared.end_offsets.get(partition)) is None:
+                added = added or []
+                added.append(partition)
+            if known is None or <int64_t>known < <int64_t>end_offset:
+                shared.end_offsets[partition] = end_offset
+        return added is not None and self.add(shared, added)
+
+    cdef FlushRequest close_shared(self, JournalCore journal):
+        """The journal takes a round, so later requests need another wait. `dissolve` has to follow after the round."""
+        cdef FlushRequest shared = self.shared
+        if shared is None or shared.journal is not journal:
+            return None
+        self.shared = None
+        return shared
+
+    cdef int dissolve(self, FlushRequest shared) except -1:
+        """If the round has not ended the wait, each request waits alone, so that no other one's flush holds it."""
+        cdef FlushRequest request
+        cdef dict end_offsets
+        sharers, shared.sharers = shared.sharers, []
+        for end_offsets, on_done in sharers:
+            request = new_request(end_offsets, on_done)
+            request.errors = errors_of(end_offsets, shared.errors)
+            self.add(request, [each for each in end_offsets if each not in request.errors])
+        return 0
+
+    # --- the steps of a wait ---
+
+    cdef int advance(self, FlushRequest request, PartitionCore partition, list jobs, bint may_join) except -1:
+        """Ends the wait for one partition, or lets it wait for a flush. That is a round if it `may_join` one, and
+        otherwise a new job in `jobs`."""
         try:
             if not self.is_durable(request, partition):
-                return self.wait(request, partition, jobs)
+                return self.wait(request, partition, jobs, may_join)
             if partition.leader is not None and partition.leader.raise_high_watermark(partition.leader.own_end()):
                 self._effects.on_commit(partition)
         except Exception as error:
@@ -110,9 +175,9 @@ cdef class FlusherCore:
             raise NotLeaderOrFollowerError(f"{partition.topic_partition} was lost before it was flushed")
         return durable_offset >= end_offset
 
-    cdef int wait(self, FlushRequest request, PartitionCore partition, list jobs) except -1:
+    cdef int wait(self, FlushRequest request, PartitionCore partition, list jobs, bint may_join) except -1:
         cdef LogCore log = partition.log
-        cdef JournalCore journal = None if request.is_direct else <JournalCore>log.log_dir.journal
+        cdef JournalCore journal = <JournalCore>log.log_dir.journal if may_join and not request.is_direct else None
         cdef list waiters = self._held.get(log) if self._held else None
         if waiters is None:
             waiters = self._running.get(log)
@@ -120,6 +185,8 @@ cdef class FlusherCore:
             if journal is None or not journal.offer(log, not self._running and len(request.end_offsets) == 1):
                 jobs.append((log, <FlushJobCore?>log.begin_flush(Scope.RECORDS)))
             waiters = self._running[log] = []
+        elif journal is not None and journal.unsynced:
+            journal.on_unsynced()
         waiters.append((request, partition))
         return 0
 
@@ -140,14 +207,24 @@ cdef class FlusherCore:
 
     cpdef int _resume(self, list logs) except -1:
         """Ends the flushes of these logs, and continues their requests."""
+        return self._continue(self.take_waiters(logs), [])
+
+    def begin_syncs(self, list logs not None):
+        """Returns a pair (log, job) for each of these waiting logs that still needs one. `on_flushed` has to follow."""
+        cdef list ended = [], jobs = self.advance_all(self.take_waiters(logs), ended, may_join=False)
+        self.end_all(ended)
+        return jobs
+
+    cdef list take_waiters(self, list logs):
         cdef list waiters = []
         for log in logs:
             waiters += self._running.pop(log)
             if self._idle and log in self._idle:
                 self._idle.pop(log).set()
-        return self._continue(waiters, [])
+        return waiters
 
-    cdef int on_flushed(self, list jobs, object failure) except -1:
+    cpdef int on_flushed(self, list jobs, object failure) except -1:
+        """Completes these pairs (log, job). `failure` is the exception of the thread that has run them, or None."""
         cdef FlushRequest request
         cdef list waiters = [], ended = []
         now_ms = self._clock.now_ms()
@@ -169,24 +246,50 @@ cdef class FlusherCore:
 
     cpdef int _continue(self, list waiters, list ended) except -1:
         """Starts the next flushes for `waiters`, and then calls the callbacks of all requests that have ended."""
+        self.submit(self.advance_all(waiters, ended, may_join=True))
+        return self.end_all(ended)
+
+    cdef list advance_all(self, list waiters, list ended, bint may_join):
+        """Returns the new jobs, and adds the requests that need none any more to `ended`."""
         cdef FlushRequest request
         cdef list jobs = []
         for request, partition in waiters:
-            self.advance(request, partition, jobs)
+            self.advance(request, partition, jobs, may_join)
             if not request.remaining:
                 ended.append(request)
-        self.submit(jobs)
+        return jobs
+
+    cdef int end_all(self, list ended) except -1:
+        cdef FlushRequest request
         for request in ended:
-            try:
-                request.on_done(request.errors)
-            except Exception as error:
-                log_failure(error, "responding after a flush")
+            if request.sharers is None:
+                report(request.on_done, request.errors)
+            elif not request.remaining:  # Otherwise another request has joined since.
+                if self.shared is request:
+                    self.shared = None
+                sharers, request.sharers = request.sharers, []
+                for end_offsets, on_done in sharers:
+                    report(on_done, errors_of(end_offsets, request.errors))
         self._effects.end_turn()
         return 0
 
 
+cdef inline dict errors_of(dict end_offsets, dict errors):
+    return {each: errors[each] for each in end_offsets if each in errors} if errors else {}
+
+
+cdef int report(object on_done, dict errors) except -1:
+    try:
+        on_done(errors)
+    except Exception as error:
+        log_failure(error, "responding after a flush")
+    return 0
+
+
 cdef int end_wait(FlushRequest request, PartitionCore partition, object error) except -1:
     request.remaining -= 1
+    if request.sharers is not None:
+        del request.end_offsets[partition]  # A request that joins later has to wait for it again.
     if error is not None:
         request.errors[partition] = error
     if request.on_each is not None:

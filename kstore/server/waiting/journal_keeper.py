@@ -30,6 +30,7 @@ from kstore.log.storage.log_dir import LogDir
 from kstore.server.waiting.disk_threads import DiskThreads
 from kstore.server.waiting.flusher import Flusher
 from kstore.server.waiting.round_writer import RoundWriter
+from kstore.server.waiting.sync_rounds import SyncRounds
 
 log = logging.getLogger(__name__)
 
@@ -68,6 +69,7 @@ class JournalKeeper:
         self._loop = asyncio.get_running_loop()
         self.journal = log_dir.journal = Journal(log_dir, self._tend_soon)
         self._writer = RoundWriter(self.journal, flusher, self._loop)
+        self.sync_rounds = SyncRounds(self._writer, flusher, threads)
         self._log_dir = log_dir
         self._threads = threads
         self._clock = clock

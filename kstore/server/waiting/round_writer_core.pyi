@@ -1,10 +1,15 @@
 import asyncio
+from collections.abc import Callable
 
 from kstore._native.log.journal import Round
 from kstore.log.journal.journal import Journal
 from kstore.server.waiting.flusher_core import FlusherCore
 
+POSTPONE_WRITEBACK_MS: int
+
 class RoundWriterCore:
+    on_large_round: Callable[[int, int, list[int], float], object]
+    large_round_bytes: int
     _order_reader: int
     _order_writer: int
     _report_reader: int

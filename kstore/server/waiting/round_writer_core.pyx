@@ -16,7 +16,7 @@ from posix.unistd cimport read, write
 from kstore._native.log.journal cimport JournalCore, Round
 from kstore._native.system_clock cimport now_ns
 from kstore.server.connections.connection cimport Connection
-from kstore.server.waiting.flusher_core cimport PRODUCER_WINDOW, FlusherCore
+from kstore.server.waiting.flusher_core cimport PRODUCER_WINDOW, FlusherCore, FlushRequest
 
 cdef enum:
     STOP = 0
@@ -27,6 +27,8 @@ cdef enum:
     LARGE_ROUND = 128 * 1024
     # The longest wait for a producer's window, after a small round.
     REFILL_MS = 1
+
+cpdef enum:
     # The segments leave the disk to the rounds for this time after a large one. So the journal absorbs a burst.
     POSTPONE_WRITEBACK_MS = 50
 
@@ -39,9 +41,14 @@ cdef class RoundWriterCore:
     cdef Connection refilling
     cdef object refill_timer
     cdef bint is_scheduled
+    # The wait that the requests of the current round share, or None.
+    cdef FlushRequest shared
     # The round of the thread, borrowed from `journal.round`, and the time that it took.
     cdef PyObject *round
     cdef int64_t duration_ns
+    # For each round from this size on, it gets the two sizes, the bytes in flight for each log, and the seconds.
+    cdef public object on_large_round
+    cdef public int64_t large_round_bytes
     # The ends of the two pipes: the thread reads orders and writes reports.
     cdef public int _order_reader, _order_writer, _report_reader, _report_writer
 
@@ -63,6 +70,9 @@ cdef class RoundWriterCore:
                 return
             self.refilling = None
             self.refill_timer.cancel()
+        if self.journal.round is not None:
+            return
+        self.shared = self.flusher.close_shared(self.journal)
         cdef Round round = self.journal.take_round(refused)
         if round is not None:
             self._hand_over(round)
@@ -70,6 +80,13 @@ cdef class RoundWriterCore:
                 self.journal.log_dir.writeback.postpone(POSTPONE_WRITEBACK_MS)
         if refused:
             self.flusher._resume(refused)
+        if round is None:
+            self.end_sharing()
+
+    cdef int end_sharing(self) except -1:
+        cdef FlushRequest shared = self.shared
+        self.shared = None
+        return 0 if shared is None else self.flusher.dissolve(shared)
 
     def end_refill(self):
         self.refilling = None
@@ -89,10 +106,14 @@ cdef class RoundWriterCore:
         cdef Round round = self.journal.round
         self.flusher.durations.observe(self.duration_ns)
         self.flusher.refilling = None
+        in_flight_bytes = round.in_flight_bytes() if round.size >= self.large_round_bytes else None
         try:
             round.complete()
+            if in_flight_bytes is not None and round.status >= 0:
+                self.on_large_round(round.size, round.stored_size, in_flight_bytes, self.duration_ns / 1e9)
         finally:
             self.flusher._resume(round.logs())
+            self.end_sharing()
         if self.flusher.refilling is not None and round.size <= LARGE_ROUND:
             self.refilling = self.flusher.refilling
             self.refill_timer = self.call_later(REFILL_MS / 1000.0, self.end_refill)

@@ -30,7 +30,8 @@ def tell_twice(broker):
     """Tells a story with and without memory, and compares. Returns the number of reads that memory served."""
 
     def tell_once(tale, configs, *, uses_memory):
-        with closing(Story(broker, **configs)) as story:
+        # Without flushes, because the journal reads from memory too.
+        with closing(Story(broker, **UNFLUSHED_TOPIC | configs)) as story:
             # A log keeps its appends in memory from its first fetch on.
             story.fetch({0: 0, 1: 0, 2: 0})
             ring = broker.call(lambda app: app.context.replicas.get(story.topic, 0).log.recent)

@@ -57,6 +57,7 @@ def filled(broker: Broker, topic: str = "old", *, partitions: int = 1) -> Client
     """A connection to a broker with a topic of many segments, all of them cold."""
     client = broker.connect()
     client.create_topic(topic, partitions, segment_bytes=str(256 * 1024), index_interval_bytes=str(12 * 1024))
+    broker.call(lambda app: setattr(app.context.recent_records, "largest_kept", 0))  # No record stays in memory.
     for partition in range(partitions):
         for number in range(BATCHES):
             records = batch(VALUE, timestamp=1_000 + number)
