@@ -3,7 +3,7 @@
 The journal needs one request to the disk for all logs, but writes each byte twice. The sync of a segment writes its
 bytes once, but needs a request of its own, which costs a cloud volume as much as 40 KB. So syncs get their chance if
 the disk is the limit, and most bytes belong to logs that have more than that in flight. Their price depends on the disk
-and the file system, so they stay only while they write more than the journal can. That also returns a steady load to
+and the file system, so they stay only while they keep up with the journal's rate. That also returns a steady load to
 the journal, which serves it with less delay.
 
 A mix of both ways is slower than either. So the choice holds for the whole directory, and changes only after several
@@ -12,7 +12,8 @@ rounds in a row have called for it.
 
 from collections.abc import Sequence
 
-KIB = 1024
+from kstore.log.storage.disk_space import KIB
+
 # A round of the journal calls for syncs if two thirds of its bytes, and at least LARGE_ROUND_BYTES, are in large logs.
 LARGE_LOG_BYTES, LARGE_ROUND_BYTES = 48 * KIB, 256 * KIB
 # A round of syncs calls for the journal if its logs have fewer bytes on average, or if it is less than half as large.
@@ -48,7 +49,10 @@ class FlushChoice:
         # The rounds in a row that have called for the other way.
         self._votes = 0
         self._stretch = Stretch(0)
-        self._has_large_logs, self._points = False, 0
+        # True if the journal's last round has called for syncs.
+        self._has_large_logs = False
+        # It rises while the journal's writes are slow.
+        self._points = 0
         # The journal's best rate since syncs had their last chance.
         self._journal_rate = 0.0
         # The bytes by which syncs have fallen behind that rate, and their limit: twice the voting rounds.

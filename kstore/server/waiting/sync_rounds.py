@@ -12,8 +12,9 @@ from functools import partial
 
 from kstore._native.log.journal import MAX_ENTRY_BYTES
 from kstore.common.rate_limited_logger import RateLimitedLogger
+from kstore.log.storage.disk_space import KIB
 from kstore.server.waiting.disk_threads import DiskThreads
-from kstore.server.waiting.flush_choice import KIB, LARGE_ROUND_BYTES, FlushChoice
+from kstore.server.waiting.flush_choice import LARGE_ROUND_BYTES, FlushChoice
 from kstore.server.waiting.flusher import Flusher
 from kstore.server.waiting.round_writer import RoundWriter
 from kstore.server.waiting.round_writer_core import POSTPONE_WRITEBACK_MS

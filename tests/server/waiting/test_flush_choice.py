@@ -4,9 +4,9 @@ from itertools import count
 
 import pytest
 
+from kstore.log.storage.disk_space import KIB
 from kstore.server.waiting.flush_choice import (
     FIRST_PAUSE_S,
-    KIB,
     VOTES_FOR_JOURNAL,
     VOTES_FOR_SYNCS,
     FlushChoice,
