@@ -10,6 +10,8 @@ import pytest
 
 from kstore.cli.admin.changes import commit_offsets
 from kstore.cli.clients.pool import Pool
+from kstore.cli.exports.execution import Execution
+from kstore.cli.exports.reading import read_offsets
 from kstore.client.stores.catalog import find_topic
 from kstore.client.stores.directory import DirectoryStore
 from kstore.common.times import timestamp_text
@@ -274,7 +276,13 @@ def test_longer_retention_wins(old, new):
     assert new.settings("t").items() >= {"retention.ms": "-1", "retention.bytes": "90000"}.items()
 
 
-def test_group_does_not_start_at_records_that_have_expired(old, new, store):
+def test_group_does_not_start_at_records_that_have_expired(old, new, store, monkeypatch):
+    def place_after_retention(execution):
+        wait_until(lambda: new.ask(read_offsets, ["t"])["t"][0].first_offset == 10, what="the retention")
+        return place_groups(execution)
+
+    place_groups = Execution._place_groups
+    monkeypatch.setattr(Execution, "_place_groups", place_after_retention)
     create_tiered(old, "t")
     old.commit("g", "t", 2)
     old.run(EXPORT)
