@@ -67,6 +67,7 @@ BENCHMARKS = {
     "shares": Benchmark("coordinators.share_groups", "the CPU time for a share group (10 minutes)"),
     "tiered": Benchmark("tiered.figures", "CPU, memory, requests and speed of tiered storage (9 minutes)"),
     "backup": Benchmark("tiered.backup", "the continuous backup and its restore, with 5 GB in MinIO (12 minutes)"),
+    "cluster-backup": Benchmark("tiered.cluster_backup", "the backup of three brokers with 5 GB in MinIO (20 minutes)"),
     "secured": Benchmark("secured.figures", "transactions and offset commits with TLS, logins and ACLs (15 minutes)"),
     "first-use": Benchmark("cloud_volume.first_use", "a producer's wait while others first use a feature (3 minutes)"),
     "kraft": Benchmark("broker.kraft", "brokers under a KRaft controller (10 minutes)"),

@@ -13,11 +13,14 @@ import sys
 import tempfile
 import time
 from collections import defaultdict
+from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from statistics import median, quantiles
+from typing import NamedTuple
 
 from confluent_kafka import Producer
 
@@ -26,6 +29,7 @@ from benchmarks.report import verdict
 from benchmarks.runner import say
 from benchmarks.tiered.relay import Relay
 from benchmarks.tools.forward import cpu_s
+from kstore.operations.backups.points.directories import Directories
 from kstore.operations.backups.points.history import History
 from kstore.operations.backups.points.layout import DATA, POINTS
 from kstore.operations.backups.points.running import Run
@@ -35,6 +39,7 @@ from tests.judge.kstore import KstoreServer
 
 PARTITIONS, RECORDS_PER_S, VALUE_BYTES, EVERY_S = 120, 1000, 500, 5
 DELAY_S, DOWNLOAD_THREADS, LIVE_S = 0.03, 16, 30
+KSTORE = [sys.executable, "-m", "kstore.cli.main"]
 
 
 def make_points(source: Path, history: History, relay: Relay, count: int) -> tuple[float, float]:
@@ -42,7 +47,10 @@ def make_points(source: Path, history: History, relay: Relay, count: int) -> tup
     values = [os.urandom(VALUE_BYTES) for _ in range(RECORDS_PER_S * EVERY_S // PARTITIONS)]
     with kstore.LogStore.open(source, durable=False) as store:
         store.create("t", partitions=PARTITIONS)
-        logs, run = [store.log("t", number) for number in range(PARTITIONS)], Run([str(source)], history, None, None)
+        logs, run = (
+            [store.log("t", number) for number in range(PARTITIONS)],
+            Run(Directories([str(source)]), history, None, None),
+        )
         for _ in range(count):
             for log in logs:
                 log.extend(values)
@@ -53,7 +61,7 @@ def make_points(source: Path, history: History, relay: Relay, count: int) -> tup
 
 def time_restore(history: History, directory: Path) -> float:
     began_s = time.monotonic()
-    subprocess.run([sys.executable, "-m", "kstore.cli.main", "log", "restore", history.address, directory], check=True)
+    subprocess.run([*KSTORE, "log", "restore", history.address, directory], check=True)
     duration_s = time.monotonic() - began_s
     shutil.rmtree(directory)
     return duration_s
@@ -62,7 +70,7 @@ def time_restore(history: History, directory: Path) -> float:
 def time_download(history: History) -> float:
     ends = defaultdict(list)
     for file in history.read_state(history.sequences()[-1])[1].files.values():
-        for pack, position, size, _ in file.extents:
+        for pack, position, size, *_ in file.extents:
             ends[pack] += [position, position + size]
 
     def read(pack: str) -> None:
@@ -74,37 +82,57 @@ def time_download(history: History) -> float:
     return time.monotonic() - began_s
 
 
-def produce(producer: Producer, seconds: float) -> float:
+def produce(producer: Producer, seconds: float, records_per_s: int = RECORDS_PER_S, topic: str = "t") -> float:
     """Returns the p99 of the acknowledgements."""
     latencies, value, began_s = [], os.urandom(VALUE_BYTES), time.monotonic()
-    for number in range(int(seconds * RECORDS_PER_S)):
-        while (early_s := began_s + number / RECORDS_PER_S - time.monotonic()) > 0:
+    for number in range(int(seconds * records_per_s)):
+        while (early_s := began_s + number / records_per_s - time.monotonic()) > 0:
             producer.poll(early_s)
-        producer.produce("t", value, str(number), on_delivery=lambda _, each: latencies.append(each.latency()))
+        producer.produce(topic, value, str(number), on_delivery=lambda _, each: latencies.append(each.latency()))
     producer.flush()
     return quantiles(latencies, n=100)[-1]
 
 
-def run_live(source: Path, history: History, rounds: int) -> tuple[float, float, float, float]:
-    """Returns the greatest age, the share of a core, the memory in MB, and the ratio of the p99."""
-    command = [sys.executable, "-m", "kstore.cli.main", "log", "backup", source, history.address, "--every", "5s"]
-    runs = []
+class Live(NamedTuple):
+    greatest_age_s: float
+    cpu_s_per_point: float
+    memory_mb: float
+    p99_ratio: float
+    requests_per_point: float
+
+
+def watch_backup(words: list[object], history: History, relay: Relay, load: Callable[[], float]) -> Live:
+    """Runs the load without the backup of this command, and then with it. `load` returns its p99."""
+    alone_s, before = load(), history.read_current().sequence
+    with subprocess.Popen([*KSTORE, *map(str, words), "--every", f"{EVERY_S}s"]) as backup:
+        wait_until(lambda: history.read_current().sequence > before, timeout=600, what="a point", interval=0.5)
+        first, used_s, requests = history.read_current().sequence, cpu_s(backup), relay.requests
+        p99_s = load()
+        used_s, requests = cpu_s(backup) - used_s, relay.requests - requests
+        peak_kb = Path(f"/proc/{backup.pid}/status").read_text().partition("VmHWM:")[2].split()[0]
+        listed = [each for each in history.store.list_files(POINTS) if int(each.name) > first]
+        backup.terminate()
+    ages = (new.modified_ms - history.read_header(int(old.name)).time_ms for old, new in pairwise(listed))
+    return Live(max(ages) / 1000, used_s / len(listed), int(peak_kb) / 1024, p99_s / alone_s, requests / len(listed))
+
+
+def medians(runs: Iterable[Live]) -> Live:
+    return Live(*map(median, zip(*runs, strict=True)))
+
+
+def run_live(source: Path, history: History, relay: Relay, rounds: int) -> Live:
     with KstoreServer(source) as server:
         producer = Producer({"bootstrap.servers": server.bootstrap, "enable.idempotence": True})
         produce(producer, 5)
-        for _ in range(rounds):
-            alone_s, before = produce(producer, LIVE_S), history.read_current()
-            with subprocess.Popen(command) as backup:
-                wait_until(lambda before=before: history.read_current() != before, timeout=600, what="a point")
-                first, used_s = history.read_current().sequence, cpu_s(backup)
-                p99_s = produce(producer, LIVE_S)
-                share = (cpu_s(backup) - used_s) / LIVE_S
-                peak_kb = Path(f"/proc/{backup.pid}/status").read_text().partition("VmHWM:")[2].split()[0]
-                backup.kill()
-            listed = [each for each in history.store.list_files(POINTS) if int(each.name) > first]
-            ages = (new.modified_ms - history.read_header(int(old.name)).time_ms for old, new in pairwise(listed))
-            runs.append((max(ages) / 1000, share, int(peak_kb) / 1024, p99_s / alone_s))
-    return tuple(median(each) for each in zip(*runs, strict=True))
+        words, load = ["log", "backup", source, history.address], partial(produce, producer, LIVE_S)
+        return medians(watch_backup(words, history, relay, load) for _ in range(rounds))
+
+
+def print_rows(rows: list[tuple[str, float, float, bool]]) -> bool:
+    """True if a goal is missed."""
+    for name, value, goal, is_more_better in rows:
+        print(f"{name:<56} {value:7.2f}   goal {goal}: {verdict(value, goal, is_more_better=is_more_better)}")
+    return any(value < goal if is_more_better else value > goal for _, value, goal, is_more_better in rows)
 
 
 def main(short: bool = False, rounds: int = 3) -> bool:
@@ -119,16 +147,14 @@ def main(short: bool = False, rounds: int = 3) -> bool:
         relay.delay_s = DELAY_S
         pairs = [(time_download(history), time_restore(history, work / "restored")) for _ in range(rounds)]
         say(f"seconds of each download and restore: {', '.join(f'{one:.1f} and {other:.1f}' for one, other in pairs)}")
-        age_s, share, memory_mb, p99 = run_live(source, history, rounds)
+        live = run_live(source, history, relay, rounds)
     rows = [
-        ("age of the newest record, in s", age_s, 10, False),
+        ("age of the newest record, in s", live.greatest_age_s, 10, False),
         ("bytes sent, of the new bytes", sent, 2.5, False),
         ("requests for each point", requests, 4, False),
-        ("CPU, in % of a core", 100 * share, 5, False),
-        ("memory, in MB", memory_mb, 100, False),
-        ("the producer's p99, of that without a backup", p99, 1.2, False),
+        ("CPU, in % of a core", 100 * live.cpu_s_per_point / EVERY_S, 5, False),
+        ("memory, in MB", live.memory_mb, 100, False),
+        ("the producer's p99, of that without a backup", live.p99_ratio, 1.2, False),
         ("rate of a restore, of a bare download", median(bare / own for bare, own in pairs), 0.5, True),
     ]
-    for name, value, goal, is_more_better in rows:
-        print(f"{name:<48} {value:7.2f}   goal {goal}: {verdict(value, goal, is_more_better=is_more_better)}")
-    return any(value < goal if is_more_better else value > goal for _, value, goal, is_more_better in rows)
+    return print_rows(rows)

@@ -171,6 +171,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} partitions keep data that should be removed by now"
 
+      - alert: BackupNotCurrent
+        expr: kstore_backup_age_seconds > 120
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the backup lacks the records of the last minutes; see kstore cluster status"
+
+      - alert: BrokerReplaced
+        expr: kstore_backup_replaced > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: a restored broker has taken the backup over, so this one refuses writes"
+
       - alert: RemoteStorageFails
         expr: kstore_remote_failing_partitions > 0
         for: 5m
@@ -247,6 +260,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: the KRaft controller does not run"
+
+      - alert: ClusterBackupFails
+        expr: node_systemd_unit_state{name="kstore-backup-check.service",state="failed"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the backup is not current; see journalctl -u 'kstore-backup*'"
 
       - alert: ServicesUnknown
         expr: node_scrape_collector_success{collector="systemd"} == 0

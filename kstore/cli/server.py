@@ -11,6 +11,8 @@ NOT_EPHEMERAL = {
     "metrics_port": "--metrics-port",
     "from_environment": "--from-environment",
     "check": "--check",
+    "backup": "--backup",
+    "restore_if_empty": "--restore-if-empty",
     "scrub_rate": "--scrub-rate",
     "scrub_interval": "--scrub-interval",
 }

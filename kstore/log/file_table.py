@@ -27,6 +27,7 @@ SNAPSHOT_OFFSETS_FILE = ".kstore_cut"
 BACKUP_FILE = ".kstore_backup"
 ADOPT_FILE = ".kstore_adopt"
 RESTORED_FILE = ".kstore_restored"
+RESTORING_DIR = ".kstore_restoring"
 DELETED_TOPICS_FILE = ".kstore_deleted_topics"
 FAILED_FILE = ".kstore_failed"
 PULSE_FILE = ".kstore_pulse"
@@ -163,6 +164,7 @@ FILES = {
             "a random id that `kstore log restore` gives to its copy",
             "the copy can add points to the backup of its original",
         ),
+        KnownFile(RESTORING_DIR, "a directory with the files of an unfinished restore", "that restore fails"),
         KnownFile(
             ADOPT_FILE,
             "empty; in a backup with tiered topics, until `kstore remote adopt` has run",

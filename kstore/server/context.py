@@ -11,6 +11,7 @@ from kstore.server.quotas.client_quotas import ClientQuotas
 from kstore.server.quotas.registry import QuotaRegistry
 
 if TYPE_CHECKING:
+    from kstore.server.backup_process import BackupProcess
     from kstore.server.expiring_certificates import ExpiringCertificates
     from kstore.server.groups.group_coordinator import GroupCoordinator
     from kstore.server.log_dir_moves.log_dir_moves import LogDirMoves
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
 class Context(CoreContext):
     __slots__ = (
         "authorizer",
+        "backup",
         "certificates",
         "groups",
         "is_temporary",
@@ -37,6 +39,8 @@ class Context(CoreContext):
     )
 
     authorizer: Authorizer
+    # None without kstore.backup.
+    backup: BackupProcess | None
     # None for a broker that uses no TLS.
     certificates: ExpiringCertificates | None
     groups: GroupCoordinator

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from kstore import __version__
 from kstore.common.local_path import local_path
 from kstore.errors import ConfigError, KstoreError
-from kstore.server.config.config_keys import durable_override, without_secrets
+from kstore.server.config.config_keys import BACKUP, RESTORE_IF_EMPTY, durable_override, without_secrets
 from kstore.server.config.safe_defaults import SAFE_DEFAULTS
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.healing.settings import DEFAULT_SCRUB, ScrubSettings
@@ -65,6 +65,16 @@ def new_parser() -> argparse.ArgumentParser:
         " background as Kafka does, which is faster, but a power cut can lose acknowledged records",
     )
     parser.add_argument(
+        "--backup",
+        metavar="URL",
+        help="keep a continuous backup at s3://bucket/prefix or file:///path, with a point every 5 s",
+    )
+    parser.add_argument(
+        "--restore-if-empty",
+        action="store_true",
+        help="restore the backup if the directory is empty, unless the backup's broker is still running",
+    )
+    parser.add_argument(
         "--metrics-port",
         type=metrics_address,
         metavar="[HOST:]PORT",
@@ -104,6 +114,8 @@ def parse_arguments(
 ) -> argparse.Namespace:
     parser = parser or new_parser()
     options = parser.parse_args(arguments)
+    if options.backup == "":
+        parser.error("--backup needs an address, such as s3://bucket/prefix")
     if options.from_environment:
         if options.data_dir is not None or options.port is not None:
             parser.error("with --from-environment, KAFKA_LOG_DIRS and KAFKA_LISTENERS replace --data-dir and --port")
@@ -159,8 +171,10 @@ def topic_with_size(text: str) -> tuple[str, TopicSize]:
 
 
 def overrides_of(options: argparse.Namespace) -> list[str]:
-    """The `key=value` settings of the command line. `--durable` and `--no-durable` win over `--override`."""
-    return [*options.override, *durable_override(options.durable)]
+    """The `key=value` settings of the command line. The options that stand for a key win over `--override`."""
+    backup = [] if options.backup is None else [f"{BACKUP.name}={options.backup}"]
+    restore = [f"{RESTORE_IF_EMPTY.name}=true"] if options.restore_if_empty else []
+    return [*options.override, *durable_override(options.durable), *backup, *restore]
 
 
 def load_config(options: argparse.Namespace, environment: Mapping[str, str] = os.environ) -> ServerConfig:

@@ -29,6 +29,8 @@ CASES = {
     "DiskStalled": ("kstore_stalled_log_directories", ZERO, ONE),
     "DiskStallsOften": ("kstore_disk_stalls_total", "0x20 1x10", GROWING),
     "DeletionLate": ("kstore_late_deletion_partitions", ZERO, ONE),
+    "BackupNotCurrent": ("kstore_backup_age_seconds", "5x30", "0+60x30"),
+    "BrokerReplaced": ("kstore_backup_replaced", ZERO, ONE),
     "RemoteStorageFails": ("kstore_remote_failing_partitions", "0x27 1x3", ONE),
     "UploadsBehind": ("kstore_remote_upload_delay_seconds", "30x30", "0+60x30"),
     "ArchiveAlarm": ("kstore_remote_alarms", ZERO, ONE),
@@ -41,6 +43,7 @@ CASES = {
     "MachineDown": ('up{job="node"}', ONE, ZERO),
     "ZooKeeperDown": ('node_systemd_unit_state{name="zookeeper.service",state="active"}', ONE, ZERO),
     "ControllerDown": ('node_systemd_unit_state{name="kafka-controller.service",state="active"}', ONE, ZERO),
+    "ClusterBackupFails": ('node_systemd_unit_state{name="kstore-backup-check.service",state="failed"}', ZERO, ONE),
     "ServicesUnknown": ('node_scrape_collector_success{collector="systemd"}', ONE, ZERO),
     "DiskAlmostFull": ("node_filesystem_avail_bytes", "11x30", "9x30"),
 }

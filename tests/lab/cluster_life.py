@@ -367,6 +367,14 @@ def test_site_corrects_the_address_of_a_store_that_fails(lab: Cluster) -> None:
     assert lab.kstore("consume history --exit-at-end") == "archived\nlater\n"
 
 
+def test_site_runs_the_backup(lab: Cluster) -> None:
+    lab["kafka1"].run("sudo install -d -o kstore /srv/backups")
+    lab.set_in_inventory("kstore_backup_url", "file:///srv/backups/shop")
+    assert "not current yet" not in lab.play("site.yml")
+    assert "current as of" in lab["kafka1"].run("sudo kstore log points file:///srv/backups/shop --max-age 1m")
+    assert not lab["kafka2"].succeeds("systemctl is-active kstore-backup")
+
+
 def test_site_changes_nothing_at_the_end(lab: Cluster) -> None:
     assert count_changes(lab.play("site.yml")) == 0
 

@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from kstore.cli.archives.restore import SIZE_KEY
 from kstore.cli.exports.model import SavedTopic, Settings
 from kstore.cluster import tiered
+from kstore.log.topic_keys import BROKER_SYNONYMS
 from kstore.model import LONG_MAX
 from kstore.remote.expiry import SAME_AS_TOTAL
 from kstore.remote.recovery import longest_retention
@@ -53,6 +54,16 @@ DURING_REPLAY = {
 def highest(key: str, candidates: Iterable[Settings]) -> Settings:
     numbers = [int(each[key]) for each in candidates if each.get(key, "").isdecimal()]
     return {key: str(max(numbers))} if numbers else {}
+
+
+def inherited_by(inherited: Settings, choices: Settings) -> Settings:
+    """What is saved of the values that a topic inherits. `choices` are the explicit settings of a broker."""
+    saved = {key: inherited[key] for key in INHERITED_KEYS if key in inherited}
+    if choices and MIN_ISR not in choices:
+        saved.pop(MIN_ISR, None)
+    if RETENTION in saved and any(key in choices for key, _ in BROKER_SYNONYMS[RETENTION]):
+        saved[CHOSEN_RETENTION] = saved[RETENTION]
+    return saved
 
 
 def _is_kept(key: str, inherited: Settings, defaults: Settings) -> bool:

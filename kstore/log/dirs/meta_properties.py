@@ -22,6 +22,13 @@ class MetaProperties(NamedTuple):
     directory_id: bytes | None = None
     version: int = 1
 
+    def encode(self) -> bytes:
+        node_key = "node.id" if self.version == 1 else "broker.id"
+        lines = [f"cluster.id={self.cluster_id}"]
+        if self.directory_id is not None:
+            lines.append(f"directory.id={uuid_to_text(self.directory_id)}")
+        return "\n".join([*lines, f"{node_key}={self.node_id}", f"version={self.version}", ""]).encode()
+
 
 def read_meta_properties(directory: str) -> MetaProperties | None:
     """Reads meta.properties. None if the file does not exist. Raises ConfigError for an invalid one, OSError."""
@@ -50,12 +57,7 @@ def read_meta_properties(directory: str) -> MetaProperties | None:
 
 def write_meta_properties(directory: str, properties: MetaProperties) -> None:
     """Replaces meta.properties atomically. Raises OSError."""
-    node_key = "node.id" if properties.version == 1 else "broker.id"
-    lines = [f"cluster.id={properties.cluster_id}"]
-    if properties.directory_id is not None:
-        lines.append(f"directory.id={uuid_to_text(properties.directory_id)}")
-    lines += [f"{node_key}={properties.node_id}", f"version={properties.version}", ""]
-    replace_file(f"{directory}/{META_PROPERTIES}", "\n".join(lines).encode())
+    replace_file(f"{directory}/{META_PROPERTIES}", properties.encode())
 
 
 def parse_properties(text: str) -> dict[str, str]:

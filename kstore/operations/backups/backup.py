@@ -11,6 +11,7 @@ from kstore.embedded.process.descriptors import limit_read_files
 from kstore.errors import BackupError, KstoreError
 from kstore.operations.backups.building import BackupResult, OnProgress
 from kstore.operations.backups.mirror import mirror
+from kstore.operations.backups.target import check_apart
 
 type Path = str | os.PathLike[str]
 """The path of a directory, as a str or a path object."""
@@ -34,11 +35,12 @@ def backup(
 
     If `target` is a path, it must be a new or empty directory, or the previous backup. If it is the address of a store,
     `s3://bucket/prefix` or `file:///path`, the call adds a point to the backup there, which `restore` reads. With
-    `every_s` it keeps adding points, also through outages of the store, until another thread sets `stop`. Points are
-    kept for `keep_s`: by default as long as in the last run, and at first for a day. `endpoint` and `region` say where
-    a bucket is.
+    `every_s` it keeps adding points, also through outages of the store, until another thread sets `stop`. It then
+    adds a last one. Points are kept for `keep_s`: by default as long as in the last run, and at first for a day.
+    `endpoint` and `region` say where a bucket is.
 
-    Raises BackupError if the backup is refused or fails. It can also raise OSError.
+    Raises BackupError if the backup is refused or fails, or if a damaged partition has left its last point incomplete.
+    It can also raise OSError.
     """
     given = [source] if isinstance(source, str | os.PathLike) else source
     if not (roots := sorted({os.path.realpath(expand_home(each)) for each in given})):
@@ -51,21 +53,18 @@ def backup(
         if not is_store_address(target):
             if every or keep or endpoint or region:
                 raise ValueError("these options need a store as the target, such as s3://bucket/prefix or file:///path")
-            _check_apart(roots, path := os.path.realpath(expand_home(target)))
+            check_apart(roots, path := os.path.realpath(expand_home(target)))
             return mirror(roots, path, on_progress or (lambda *_: None))
-        load("kstore.operations.backups.points.running")
+        load("kstore.operations.backups.points.directories")
+        from kstore.operations.backups.points.directories import Directories
         from kstore.operations.backups.points.history import History
         from kstore.operations.backups.points.running import Run
 
         history = History(str(target), endpoint=endpoint, region=region)
-        if history.address.startswith("file://"):
-            _check_apart(roots, path := os.path.realpath(history.address.removeprefix("file://")))
-            if not os.path.isdir(os.path.dirname(path)):
-                raise BackupError(f"{os.path.dirname(path)} does not exist: create it, or mount its disk")
-        run = Run(roots, history, None if keep is None else max(1, round(1000 * keep)), on_progress)
+        history.prepare(roots)
+        run = Run(Directories(roots), history, None if keep is None else max(1, round(1000 * keep)), on_progress)
         if every is None:
-            run.make_point()
-            run.remove_expired()
+            run.once()
         else:
             run.follow(every, stop or threading.Event())
         return run.result
@@ -78,9 +77,3 @@ def _positive(name: str, duration: Duration | None) -> float | None:
     if (seconds := seconds_of(name, duration)) is not None and not 0 < seconds < threading.TIMEOUT_MAX:
         raise ValueError(f"{name} must be more than 0 seconds and finite, not {duration}")
     return seconds
-
-
-def _check_apart(roots: Sequence[str], path: str) -> None:
-    for root in roots:
-        if os.path.commonpath([root, path]) in (root, path):
-            raise BackupError(f"the source {root} and the target {path} must not contain each other")

@@ -35,7 +35,7 @@ def _attempt(source: Source, target: Target, previous: Manifest | None, on_progr
     target.clear()
     segments = {} if previous is None else previous.segments
     with Pins({entry.rpartition(" ")[0] for entry in segments.values()}, {}) as pins:
-        content = source.pin(pins)
+        (content := source.pin(pins)).require_all()
         for log in content.logs:
             check_segments(log, target.path, segments)
             if any(pin.size for pin in log.pins):  # Otherwise a power cut could leave the source behind its backup.

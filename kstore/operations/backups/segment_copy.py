@@ -21,9 +21,12 @@ CHUNK_BYTES = 1024 * 1024
 SYNC_BYTES = 8 * CHUNK_BYTES
 
 
-def damage(pin: Pin, reason: object) -> ChangedError:
+class DamageError(ChangedError):
     """A truncation or a write may look like damage, so the backup is tried once more."""
-    return ChangedError(f"{pin.path} is damaged: {reason}. `kstore log verify` shows the details", patience_s=0)
+
+
+def damage(pin: Pin, reason: object) -> DamageError:
+    return DamageError(f"{pin.path} is damaged: {reason}. `kstore log verify` shows the details", patience_s=0)
 
 
 def copy_segment(log: SourceLog, pin: Pin, following: Pin | None, path: str, advance: Callable[[int], None]) -> None:

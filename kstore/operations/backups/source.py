@@ -3,16 +3,16 @@
 1. the starts of the logs
 2. cursors and queues, and then the logs of groups, whose places are therefore at or above those starts
 3. the other logs, which therefore end at or above those places
-4. the metadata log, which therefore knows all their producers and epochs
+4. the metadata log, which therefore knows all their producers and epochs. A broker names its end too
 
 No order keeps transactions whole. That needs the broker's snapshot offsets, or a transaction log that has not changed
 meanwhile.
 """
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from kstore.cluster import tiered
@@ -57,6 +57,7 @@ from kstore.log.storage.directory import (
     file_name,
     offset_of,
     parse_partition_dir_name,
+    parse_partition_metadata,
 )
 from kstore.log.storage.reader_files import QUEUE_MAGIC
 from kstore.log.stored_end import writer_of
@@ -67,7 +68,7 @@ from kstore.operations.backups.pins import ChangedError, Pin, Pins, list_segment
 ROOT_FILES = names_in_backup(Location.LOG_DIR)
 PARTITION_FILES = names_in_backup(Location.PARTITION)
 METADATA_SNAPSHOT_SUFFIX = ".checkpoint"
-CLUSTER_ADVICE = "a cluster cannot be backed up consistently: see `kstore cluster export` and docs/cluster/restore.md"
+CLUSTER_ADVICE = "back the cluster up with `kstore cluster backup`"
 
 
 @dataclass
@@ -96,6 +97,15 @@ class SourceLog:
 class Content:
     logs: list[SourceLog]
     small_files: dict[str, bytes]
+    # The partitions that cannot be copied, each with the reason.
+    unavailable: dict[TopicPartition, str] = field(default_factory=dict)
+    # The end of the metadata log at the moment of the broker's snapshot. The later topics are left out.
+    metadata_end: int | None = None
+
+    def require_all(self) -> None:
+        """Raises ChangedError, because a partition that is being created, moved or deleted looks the same."""
+        for reason in self.unavailable.values():
+            raise ChangedError(reason, patience_s=3)
 
 
 class Source:
@@ -125,16 +135,15 @@ class Source:
 
     def pin(self, pins: Pins) -> Content:
         """Raises ChangedError, BackupError, OSError."""
-        topic_ids = self._topic_ids()
-        if len({name for _, name in topic_ids}) < len(topic_ids):
-            raise ChangedError("a partition is in two directories", patience_s=1)
         with broker_of(self._metadata_root) as broker:
             content = self._pin_alone(pins) if broker is None else self._pin_snapshot(pins, broker)
         if (root := self._metadata_root) is not None:
-            content.logs[:0] = _pin_logs(_find_logs(root, [METADATA_PARTITION]), pins)
+            (metadata := _find_logs(root, [METADATA_PARTITION])).require_all()
+            if (end := content.metadata_end) is not None:
+                log = metadata.logs[0]
+                log.end_offset = log.least_end_offset = log.durable_offset = end
+            content.logs[:0] = _pin_logs(metadata.logs, pins)
             content.small_files |= _read_files(root, ROOT_FILES)
-        if self._topic_ids() != topic_ids:
-            raise ChangedError("partitions keep being created, moved or deleted")
         return content
 
     def check_complete(self, content: Content, cluster: ClusterImage) -> None:
@@ -144,7 +153,7 @@ class Source:
             check_for_damage(content.logs[0].path, needs_flushed_end=True)
         except (CorruptRecordError, FileNotFoundError) as error:  # The broker may be changing the log.
             raise ChangedError(str(error), patience_s=1) from error
-        names = {log.name for log in content.logs}
+        names = {log.name for log in content.logs} | content.unavailable.keys()
         for topic, image in cluster.topics.items():
             if tiered.is_tiered(cluster, topic) and tiered.has_kafkas_archives(cluster):
                 raise BackupError(
@@ -155,17 +164,26 @@ class Source:
                 name = TopicPartition(topic, number)
                 if tuple(partition.replicas) != (self.owner.node_id,):
                     raise BackupError(f"{name} has replicas on other brokers: {CLUSTER_ADVICE}")
-                if name not in names:  # It may be a new one.
-                    raise ChangedError(
-                        f"{name} is not in {', '.join(self.roots)}: name all directories in log.dirs", patience_s=3
-                    )
+                if name not in names and content.metadata_end is None:
+                    raise self._missing(name)
+
+    def _missing(self, name: TopicPartition) -> ChangedError:
+        """The partition may also be one that is being created or deleted."""
+        return ChangedError(f"{name} is not in {', '.join(self.roots)}: name all directories in log.dirs", patience_s=3)
 
     def _topic_ids(self) -> dict[tuple[str, TopicPartition], bytes | None]:
         found = ((root, name) for root in self.roots for name in partitions_in(root))
         return {(root, name): read_file(f"{root}/{name}/{PARTITION_METADATA}") for root, name in found}
 
-    def _find_readers(self) -> Content:
-        content = Content([log for root in self.roots for log in _find_logs(root, partitions_in(root))], {})
+    def _find_readers(self, is_wanted: Callable[[TopicPartition], bool] = lambda _: True) -> Content:
+        content, names = Content([], {}), list[TopicPartition]()
+        for root in self.roots:
+            names += (own := list(filter(is_wanted, partitions_in(root))))
+            found = _find_logs(root, own)
+            content.logs += found.logs
+            content.unavailable |= found.unavailable
+        if len(set(names)) < len(names):
+            raise ChangedError("a partition is in two directories", patience_s=1)
         content.logs.sort(key=lambda log: log.name.topic not in (GROUPS_TOPIC, SHARE_GROUPS_TOPIC))
         for root in self.roots:
             content.small_files |= _read_readers(root)
@@ -174,22 +192,37 @@ class Source:
         return content
 
     def _pin_snapshot(self, pins: Pins, broker: SnapshotClient) -> Content:
-        first = broker.take()
-        content = self._find_readers()
-        # The readers may have passed the ends of the first snapshot.
-        offsets = broker.take() if content.small_files or any(log.small_files for log in content.logs) else first
+        first = offsets = broker.take()
+        content = self._find_readers(lambda name: str(name) in first.end_offsets)
+        if content.small_files or any(log.small_files for log in content.logs):
+            offsets = broker.take()  # The readers may have passed the ends of the first snapshot.
+            if any(offsets.topic_ids.get(topic, each) != each for topic, each in first.topic_ids.items()):
+                raise ChangedError("topics keep being deleted and created again")
+            added = offsets.end_offsets.keys() - first.end_offsets.keys()
+            new = self._find_readers(lambda name: str(name) in added)
+            content.logs += (replace(log, small_files={}) for log in new.logs)
+            content.logs = [log for log in content.logs if str(log.name) in offsets.end_offsets]
+            content.unavailable |= new.unavailable
+        found = {str(name) for name in (*(log.name for log in content.logs), *content.unavailable)}
+        for name in filter(None, map(parse_partition_dir_name, offsets.end_offsets.keys() - found)):
+            raise self._missing(name)
+        for name in filter(None, map(parse_partition_dir_name, offsets.offline)):
+            content.unavailable[name] = f"the partition {name} is offline"
+        content.metadata_end = offsets.metadata_end
         for log in content.logs:
-            if (name := str(log.name)) not in first.start_offsets or name not in offsets.end_offsets:
-                raise ChangedError(f"the partition {name} is offline", patience_s=3)
-            log.start_offset = first.start_offsets[name]
-            log.end_offset = log.least_end_offset = offsets.end_offsets[name]
-            log.durable_offset = offsets.durable_offsets.get(name, 0)
-        _pin_logs(content.logs, pins)
+            text = str(log.name)
+            log.start_offset = first.start_offsets.get(text, offsets.start_offsets[text])
+            log.end_offset = log.least_end_offset = offsets.end_offsets[text]
+            log.durable_offset = offsets.durable_offsets.get(text, 0)
+        for log in _pin_logs(content.logs, pins):
+            topic_id = parse_partition_metadata(log.small_files.get(PARTITION_METADATA, b""))
+            if topic_id and offsets.topic_ids.get(log.name.topic, topic_id.hex()) != topic_id.hex():
+                raise ChangedError("topics keep being deleted and created again")
         broker.confirm(offsets)
         return content
 
     def _pin_alone(self, pins: Pins) -> Content:
-        ends = self._transaction_log_ends()
+        topic_ids, ends = self._topic_ids(), self._transaction_log_ends()
         if any(ends.values()) and any(map(is_locked_by_kafka, self.roots)):
             raise BackupError(
                 f"Kafka is running on {self.roots[0]} and has written transactions. Its partitions cannot be copied at"
@@ -209,6 +242,8 @@ class Source:
                 " upgrade it, or stop it"
             )
             raise ChangedError(text, patience_s=1)
+        if self._topic_ids() != topic_ids:
+            raise ChangedError("partitions keep being created, moved or deleted")
         return content
 
     def _transaction_log_ends(self) -> dict[TopicPartition, int]:
@@ -228,25 +263,27 @@ def _read_checkpoint(path: str) -> Mapping[TopicPartition, int]:
         raise BackupError(f"{error}. {advice}") from error
 
 
-def _find_logs(root: str, names: Sequence[TopicPartition]) -> list[SourceLog]:
+def _find_logs(root: str, names: Sequence[TopicPartition]) -> Content:
     checkpoints = LOG_START_OFFSET_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT
     starts, cleaned, flushed = (_read_checkpoint(f"{root}/{name}") for name in checkpoints)
-    writer, logs = writer_of(root), []
+    writer, found = writer_of(root), Content([], {})
     has_stored_starts = writer is Writer.CLOSED or has_journal(root)
     for name in names:
         if not (segments := list_segments(f"{root}/{name}")):
-            raise ChangedError(f"{root}/{name} has no segment", patience_s=3)
+            found.unavailable[name] = f"{root}/{name} has no segment"
+            continue
         directory = DiskDirectory(f"{root}/{name}")
         files, stored_start = directory.names(), starts.get(name, 0)
         lost = lost_segments(directory, files, stored_start)
         if has_stored_starts and name != METADATA_PARTITION:
             lost += _lost_head(directory, files, stored_start, offset_of(segments[0][0]))
         if lost:
-            raise ChangedError(f"{root}/{name} has lost the segment at offset {lost[0]}", patience_s=1)
+            found.unavailable[name] = f"{root}/{name} has lost the segment at offset {lost[0]}"
+            continue
         start = max(starts.get(name, 0), offset_of(segments[0][0]))
         least_end = flushed_offset_of(directory.path, flushed.get(name, 0), writer)
-        logs.append(SourceLog(name, root, segments[0], start, cleaned.get(name, -1), least_end))
-    return logs
+        found.logs.append(SourceLog(name, root, segments[0], start, cleaned.get(name, -1), least_end))
+    return found
 
 
 def _lost_head(directory: DiskDirectory, files: list[str], stored_start: int, first_base_offset: int) -> list[int]:
@@ -264,9 +301,10 @@ def _pin_logs(logs: list[SourceLog], pins: Pins) -> list[SourceLog]:
     for log in logs:
         if log.name == METADATA_PARTITION:  # Its snapshots come first, so that none is ahead of the records.
             snapshots = [name for name in os.listdir(log.path) if name.endswith(METADATA_SNAPSHOT_SUFFIX)]
+            snapshots = [name for name in snapshots if log.end_offset is None or _offset_in(name) <= log.end_offset]
             log.small_files |= {name: Path(log.path, name).read_bytes() for name in snapshots}
         found = pins.pin(log.path)
-        if (base_offset := found[0].base_offset) > log.start_offset:
+        if (base_offset := found[0].base_offset) > min(log.start_offset, log.end_offset or log.start_offset):
             raise ChangedError(f"the first records of {log.path} keep being deleted")
         log.pins = [pin for pin in found if log.end_offset is None or pin.base_offset <= log.end_offset]
         log.recoveries = read_recoveries(log.path)
@@ -279,6 +317,10 @@ def _pin_logs(logs: list[SourceLog], pins: Pins) -> list[SourceLog]:
         if clean_offset >= 0:
             log.small_files[CLEANER_NOTES_FILE] = CleanerNotes(clean_offset=clean_offset).encode()
     return logs
+
+
+def _offset_in(snapshot_name: str) -> int:
+    return int(digits) if (digits := snapshot_name.partition("-")[0]).isdecimal() else 0
 
 
 def _read_files(directory: str, names: Sequence[str]) -> Mapping[str, bytes]:

@@ -10,7 +10,7 @@ import json
 import os
 import shutil
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from itertools import count
 from pathlib import Path
@@ -66,10 +66,7 @@ class Target:
                 raise BackupError(
                     f"{self.path} is the current directory, which a backup replaces: change to another directory first"
                 )
-        above = next(filter(Path.is_dir, Path(self.path).parents))
-        is_marked = (above / LOCK_FILE).exists() or (above / BACKUP_FILE).exists()
-        if is_marked and any(has_segments(f"{above}/{name}") for name in partitions_in(str(above))):
-            raise BackupError(f"{above} is the directory of another log or backup: name a directory outside of it")
+        refuse_inside_log(self.path)
 
     def _try_lock(self, descriptor: int) -> bool:
         with suppress(FileNotFoundError):
@@ -126,6 +123,19 @@ class Target:
             os.rename(self.path, self._old)
             os.rename(self.new, self.path)
         fsync_directory(self._parent)
+
+
+def refuse_inside_log(path: str) -> None:
+    above = next(filter(Path.is_dir, Path(path).parents))
+    is_marked = (above / LOCK_FILE).exists() or (above / BACKUP_FILE).exists()
+    if is_marked and any(has_segments(f"{above}/{name}") for name in partitions_in(str(above))):
+        raise BackupError(f"{above} is the directory of another log or backup: name a directory outside of it")
+
+
+def check_apart(roots: Iterable[str], path: str) -> None:
+    for root in roots:
+        if os.path.commonpath([root, path]) in (root, path):
+            raise BackupError(f"the source {root} and the target {path} must not contain each other")
 
 
 def link_or_copy(old: str | Path, new: str | Path) -> None:

@@ -59,4 +59,6 @@ class DescribeClusterResponse(Message, api_key=Api.DESCRIBE_CLUSTER, versions="0
             waiting_bytes              int64                    0+
             unarchived_bytes           int64                    0+  tag 10000 0+ = -1
             unarchived_age_ms          int64                    0+  tag 10001 0+ = -1
+        backup_address                 string                   0+  tag 10006 0+
+        backup_age_ms                  int64                    0+  tag 10007 0+ = -1
     """

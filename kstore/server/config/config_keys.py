@@ -34,7 +34,9 @@ STORE_PREFIX = "rsm.config."
 # The keys of kstore's own, which Kafka ignores. The first one selects a column of the table in safe_defaults.py.
 DEFAULTS = ConfigKey("kstore.defaults", "string", "safe", "safe|kafka")
 DURABLE = ConfigKey("kstore.durable", "boolean", "false")
-OWN_KEYS = {key.name: key for key in (DEFAULTS, DURABLE)}
+BACKUP = ConfigKey("kstore.backup", "string", "")
+RESTORE_IF_EMPTY = ConfigKey("kstore.restore.if.empty", "boolean", "false")
+OWN_KEYS = {key.name: key for key in (DEFAULTS, DURABLE, BACKUP, RESTORE_IF_EMPTY)}
 KAFKAS_DEFAULTS = f"{DEFAULTS.name}=kafka"
 
 # Keys that no ConfigDef of Kafka's lists but that Kafka's own plugins, tools or tiers read.

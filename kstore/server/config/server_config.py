@@ -26,8 +26,10 @@ from kstore.server.config.cluster.controllers import PROTOCOL_MAP, Controllers, 
 from kstore.server.config.cluster.own_quorum import check_bootstrap_server, is_this_machine
 from kstore.server.config.config_check import NO_CLASSES, faults_in, notes_on
 from kstore.server.config.config_keys import (
+    BACKUP,
     DEFAULTS,
     DURABLE,
+    RESTORE_IF_EMPTY,
     SWALLOWED_LINE,
     broker_key,
     has_store,
@@ -265,6 +267,7 @@ class ServerConfig:
         self._set_consumer_protocol()
         self._set_storage()
         self._set_cluster()
+        self._set_backup()
         self._set_authorizer()
         if self._faults:
             raise ConfigError("\n".join(self._faults))
@@ -629,6 +632,28 @@ class ServerConfig:
                 self._fault(self._given_key(name), f"{milliseconds} ms is less than {least} ms")
         if self.topic_defaults["retention.ms"] == 0:
             self._fault(self._given_key("retention.ms"), "must be -1 for no limit, or 1 or more, but not 0")
+
+    def _set_backup(self) -> None:
+        self.backup_address = self.static.get(BACKUP.name, "")  # empty without a backup
+        self.restores_if_empty = bool(RESTORE_IF_EMPTY.parse(self.text_of(RESTORE_IF_EMPTY)))
+        if self.restores_if_empty and not self.backup_address:
+            self._fault(RESTORE_IF_EMPTY.name, f"needs the address of the backup in --backup or {BACKUP.name}")
+        elif self.backup_address and self.is_in_cluster:
+            self._fault(BACKUP.name, "is for a standalone broker; back a cluster up with `kstore cluster backup`")
+        elif self.backup_address:
+            from kstore.client.stores.opening import check_address
+            from kstore.client.stores.store import StoreError
+
+            try:
+                check_address(self.backup_address, None, None)
+            except StoreError as error:
+                self._fault(BACKUP.name, str(error))
+            if self.restores_if_empty and os.path.realpath(self.metadata_dir) not in map(
+                os.path.realpath, self.log_dirs
+            ):
+                self._fault(
+                    RESTORE_IF_EMPTY.name, "a restore fills one directory, so metadata.log.dir must be in log.dirs"
+                )
 
     def _set_remote_store(self) -> None:
         self.remote_store: RemoteStoreConfig | None = None  # set if tiered storage is on

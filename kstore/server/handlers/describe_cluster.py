@@ -52,6 +52,9 @@ def _with_problems(context: Context, request: Request, answer: DescribeClusterRe
     if context.authorizer.allows(request, DESCRIBE_CLUSTER):
         answer.problems_status, answer.problems = NONE, (yield from find_problems(context))
         answer.release = __version__
+        if (backup := context.backup) is not None:
+            answer.backup_address = backup.address
+            answer.backup_age_ms = round(1000 * backup.age_s) if backup.has_point else -1
         if context.tiering is not None:
             from kstore.server.remote.figures import describe
 

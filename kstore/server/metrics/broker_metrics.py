@@ -77,6 +77,10 @@ def _families(context: Context, listeners: Listeners) -> Metrics:
         from kstore.server.metrics.authentication_metrics import authentication_metrics
 
         yield from list(authentication_metrics(listeners.authenticator, context.clock.now_ms()))
+    if context.backup is not None:
+        from kstore.server.metrics.backup_metrics import backup_metrics
+
+        yield from backup_metrics(context.backup)
     if context.tiering is not None:
         from kstore.server.metrics.remote_metrics import remote_metrics
 

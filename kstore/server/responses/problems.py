@@ -33,6 +33,7 @@ def find_problems(context: Context) -> Steps[list[Problem]]:
 
     add(_of_disks(context))
     add(_of_contacts(context))
+    add(_of_backup(context))
     for each in (context.groups, context.transactions, context.shares):
         if reason := each.creation_problem():
             add([Problem(kind=ProblemKind.MISSING_INTERNAL_TOPIC, since_ms=-1, topic=each.topic.name, detail=reason)])
@@ -85,6 +86,16 @@ def _of_contacts(context: Context) -> Iterator[Problem]:
         yield Problem(kind=ProblemKind.NO_ZOOKEEPER, since_ms=-1)
     elif controller is not None:
         yield controller
+
+
+def _of_backup(context: Context) -> Iterator[Problem]:
+    if (backup := context.backup) is None:
+        return
+    if backup.replacement is not None:
+        yield Problem(kind=ProblemKind.REPLACED_BROKER, since_ms=-1, detail=backup.address)
+    elif (reason := backup.problem) is not None:
+        since_ms = context.clock.now_ms() - round(1000 * backup.age_s)
+        yield Problem(kind=ProblemKind.LATE_BACKUP, since_ms=since_ms, detail=reason[:1000])
 
 
 def _of_disks(context: Context) -> Iterator[Problem]:

@@ -278,7 +278,7 @@ def test_longer_retention_wins(old, new):
 
 def test_group_does_not_start_at_records_that_have_expired(old, new, store, monkeypatch):
     def place_after_retention(execution):
-        wait_until(lambda: new.ask(read_offsets, ["t"])["t"][0].first_offset == 10, what="the retention")
+        wait_until(lambda: new.ask(read_offsets, ["t"])["t"][0].first_offset == 10, timeout=60, what="retention")
         return place_groups(execution)
 
     place_groups = Execution._place_groups

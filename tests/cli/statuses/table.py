@@ -234,6 +234,7 @@ CLUSTER = [
         prints="no replicas",
         changes=has_moved([2, 2]),
     ),
+    asks("cluster backup {store}", "Fetch", prints="partitions", changes=lambda _: Path("store/points").exists()),
     asks(
         "cluster export saved --records orders",
         "Fetch",

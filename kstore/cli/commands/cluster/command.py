@@ -2,6 +2,7 @@
 
 from kstore.cli.commands.cluster.after_restore import add_after_restore
 from kstore.cli.commands.cluster.after_snapshot import add_after_snapshot
+from kstore.cli.commands.cluster.backup import add_backup
 from kstore.cli.commands.cluster.broker_config import add_config
 from kstore.cli.commands.cluster.close_zookeeper import add_close_zookeeper
 from kstore.cli.commands.cluster.disk_use import add_disks
@@ -16,13 +17,14 @@ def add_commands(commands: Commands) -> None:
     group = add_group(
         commands,
         "cluster",
-        "show a cluster's state and disk use; rebalance, export or import it; drain and configure brokers",
+        "show a cluster's state and disk use; rebalance, back up, export or import it; drain and configure brokers",
     )
     add_status(group)
     add_moving(group)
     add_join(group)
     add_config(group)
     add_disks(group)
+    add_backup(group)
     add_export(group)
     add_import(group)
     add_close_zookeeper(group)

@@ -3,14 +3,12 @@
 import argparse
 import re
 
+from kstore.cli.backups.options import STORES, add_run_options, seconds, store
 from kstore.cli.terminal.arguments import Commands, add_command, add_json
 from kstore.cli.terminal.places import parse_offset
 from kstore.cli.terminal.store_options import add_store_options
 from kstore.common.local_path import local_path
-from kstore.common.units import duration_ms_of
 
-STORES = ("s3://", "file://")
-MAX_DURATION_MS = 100 * 365 * 86_400_000
 BACKUP_EXAMPLES = """
 kstore log backup /var/lib/kstore s3://bucket/shop --every 5s     a continuous backup, beside the broker
 kstore log backup /var/lib/kstore file:///mnt/nas/backups/shop    one more point in a store
@@ -46,14 +44,7 @@ def add_backup(group: Commands) -> None:
         metavar="DST",
         help="s3://bucket/prefix or file:///path; or a new or empty directory, or the previous backup",
     )
-    backup.add_argument("--every", type=seconds, metavar="TIME", help="add a point at this interval, such as 5s")
-    backup.add_argument(
-        "--keep",
-        type=seconds,
-        metavar="TIME",
-        help="how long to keep points (default: as before, at first 1d)",
-    )
-    backup.add_argument("--quiet", action="store_true", help="do not print the progress or the summary")
+    add_run_options(backup)
     restore = add_command(
         group,
         "restore",
@@ -67,8 +58,8 @@ def add_backup(group: Commands) -> None:
         "points",
         run_points,
         summary="list the points of a backup in a store, and check that it is current",
-        description="Lists the newest points and some of the earlier ones. It fails if an object of the newest point is"
-        " missing.",
+        description="Lists the newest points and some of the earlier ones. It fails if the newest point is\n"
+        "incomplete, or lacks an object.",
         examples=POINTS_EXAMPLES,
     )
     for parser in (restore, points):
@@ -77,37 +68,34 @@ def add_backup(group: Commands) -> None:
     choice = restore.add_mutually_exclusive_group()
     choice.add_argument("--at", type=moment, metavar="TIME", help="the last point up to this time, such as -1h")
     choice.add_argument("--point", type=int, metavar="N", help="the point with this number in `kstore log points`")
+    restore.add_argument(
+        "--topic", dest="topics", action="append", metavar="NAME", help="only this topic, with the groups; repeatable"
+    )
+    restore.add_argument("--incomplete", action="store_true", help="allow a point in which some partitions are behind")
+    restore.add_argument(
+        "--give-up", action="store_true", help="leave out the records that are damaged in the store, and name them"
+    )
+    restore.add_argument(
+        "--take-over",
+        action="store_true",
+        help="replace the lost source, and continue its backup under the same address; refused while that is running",
+    )
     points.add_argument("--all", action="store_true", help="list every point")
     points.add_argument(
         "--max-age",
         type=seconds,
         metavar="TIME",
-        help="fail if the backup has not been current for so long; an idle source confirms it only once a minute",
+        help="fail if the backup has not been current for so long; choose more than twice its interval",
     )
     for parser in (backup, restore, points):
         add_json(parser)
         add_store_options(parser)
 
 
-def seconds(text: str) -> float:
-    if not 0 < (duration_ms := duration_ms_of(text) or 0) <= MAX_DURATION_MS:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a duration such as 5s, 10m, 12h or 7d")
-    return duration_ms / 1000
-
-
 def moment(text: str) -> int:
     if re.fullmatch(r"\d+[a-z]*|[a-z]+", text) or (requested := parse_offset(text)).kind != "time":
         raise argparse.ArgumentTypeError(f"{text!r} is not a time such as -1h or 2027-01-05T09:30Z")
     return requested.number
-
-
-def store(text: str) -> str:
-    if not text.startswith(STORES):
-        raise argparse.ArgumentTypeError(
-            "give s3://bucket/prefix, or file:///path for a store on this machine. A backup that was made without such"
-            " an address is a log directory, which you restore by copying it"
-        )
-    return text
 
 
 def run_backup(options: argparse.Namespace) -> int:

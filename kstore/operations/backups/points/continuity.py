@@ -1,22 +1,24 @@
 """Refuses a source that does not continue the newest point, because its points would displace better ones."""
 
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 
 from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.readonly.source import ReadonlySource
 from kstore.log.dirs.contents import partitions_in
-from kstore.log.file_table import LOG_ID_FILE
-from kstore.log.log_id import keep_log_id, read_restore_id
+from kstore.log.dirs.meta_properties import read_meta_properties
+from kstore.log.file_table import LOG_ID_FILE, PARTITION_METADATA
+from kstore.log.log_id import keep_log_id, read_log_id, read_restore_id
 from kstore.log.recoveries import Kind
 from kstore.log.storage.cleaner_notes import read_notes
 from kstore.log.storage.directory import DiskDirectory
 from kstore.operations.backups.pins import ChangedError
 from kstore.operations.backups.points.layout import File, LogEntry
-from kstore.operations.backups.source import Content, Source, SourceLog
+from kstore.operations.backups.source import SourceLog
 
 NEW_PREFIX = "The backup was not changed. To back this source up too, name a new prefix"
+AFTER_RESTORE, OVER_THE_NETWORK = "after restore", "over the network"
 
 
 class NotContinuedError(ChangedError):
@@ -26,20 +28,31 @@ class NotContinuedError(ChangedError):
         super().__init__(f"{text}. {NEW_PREFIX}", patience_s=1)
 
 
-def identity_of(source: Source, content: Content) -> str:
+def identity_of(roots: Sequence[str]) -> str:
     """A restored directory differs from its original, so that the two never write the same backup."""
-    if source.owner is not None:
-        words = ["cluster", source.owner.cluster_id]
+    if (owner := next(filter(None, map(read_meta_properties, roots)), None)) is not None:
+        words = ["cluster", owner.cluster_id]
     else:
-        words = ["log", content.logs[0].small_files.get(LOG_ID_FILE, b"").decode("latin-1").strip()]
-    for restore_id in filter(None, map(read_restore_id, source.roots)):
-        words += ["after restore", restore_id]
+        words = ["log", *(_own_id(f"{roots[0]}/{name}") for name in partitions_in(roots[0])[:1])]
+    for restore_id in filter(None, map(read_restore_id, roots)):
+        words += [AFTER_RESTORE, restore_id]
     return " ".join(words)
 
 
-def keep_identity(source: Source) -> None:
+def _own_id(path: str) -> str:
+    """Empty for a partition that was copied out of a broker's directory."""
+    is_partition = os.path.exists(f"{path}/{PARTITION_METADATA}") and not os.path.exists(f"{path}/{LOG_ID_FILE}")
+    return "" if is_partition else read_log_id(path) or ""
+
+
+def original_of(identity: str) -> str:
+    """The part of an identity that a restore keeps."""
+    return identity.partition(f" {AFTER_RESTORE} ")[0].removesuffix(f" {OVER_THE_NETWORK}")
+
+
+def keep_identity(roots: Sequence[str]) -> None:
     """The id of a single log would otherwise change after many crashes. Only the log's owner writes into it."""
-    for root in source.roots if source.owner is None else ():
+    for root in () if any(map(read_meta_properties, roots)) else roots:
         for path in (f"{root}/{name}" for name in partitions_in(root)):
             with suppress(OSError):
                 if os.stat(path).st_uid == os.geteuid():

@@ -1,6 +1,7 @@
 """The points in a store: lists, reads and expires them."""
 
 import json
+import os
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from itertools import takewhile
@@ -9,9 +10,11 @@ from kstore.client.stores.background import map_ahead
 from kstore.client.stores.opening import open_store
 from kstore.client.stores.store import Listed
 from kstore.errors import BackupError
+from kstore.log.dirs.mounts import refuse_unmounted
 from kstore.operations.backups.points.layout import (
     CURRENT,
     DATA,
+    MAX_CURRENT_BYTES,
     MAX_HEADER_BYTES,
     POINTS,
     Chain,
@@ -25,6 +28,7 @@ from kstore.operations.backups.points.layout import (
     point_key,
     sequence_of,
 )
+from kstore.operations.backups.target import check_apart
 
 MAX_POINT_BYTES = 1 << 30
 
@@ -37,6 +41,15 @@ class History:
             raise ValueError("an endpoint and a region apply only to an address that begins with s3://")
         self.store = open_store(address, endpoint=endpoint, region=region, is_patient=True)
         self.address = self.store.address
+
+    def prepare(self, roots: Iterable[str] = ()) -> None:
+        """Creates the place of a new backup of these directories. A disk that is not mounted gets none."""
+        if self.address.startswith("file://"):
+            check_apart(roots, path := os.path.realpath(self.address.removeprefix("file://")))
+            refuse_unmounted(path)
+            if not os.path.isdir(os.path.dirname(path)):
+                raise BackupError(f"{os.path.dirname(path)} does not exist: create it, or mount its disk")
+        self.store.prepare()
 
     def sequences(self) -> list[int]:
         """Those of the points, in ascending order."""
@@ -81,24 +94,35 @@ class History:
         return [name for name, pack in state.packs.items() if sizes.get(name) != pack.size]
 
     def read_current(self) -> Current:
-        stored = self.store.read(CURRENT, MAX_HEADER_BYTES)
-        with suppress(ValueError, TypeError, KeyError):
-            fields = json.loads(stored.content if stored else b"")
-            return Current(*(int(fields[name]) for name in Current._fields))
-        return Current()
+        return self.read_current_with_version()[0]
 
-    def write_current(self, current: Current) -> None:
-        self.store.write(CURRENT, json.dumps(current._asdict()).encode())
+    def read_current_with_version(self) -> tuple[Current, str | None]:
+        """The version is None if the object does not exist."""
+        if (stored := self.store.read(CURRENT, MAX_CURRENT_BYTES)) is None:
+            return Current(), None
+        with suppress(ValueError, TypeError, AttributeError):
+            fields, defaults = json.loads(stored.content), Current._field_defaults
+            return Current(*(type(each)(fields.get(name, each)) for name, each in defaults.items())), stored.version
+        return Current(), stored.version
 
-    def remove_before(self, chain: Chain) -> None:
+    def swap_current(self, current: Current, version: str | None) -> str:
+        """Returns the new version. Raises SwapConflictError."""
+        return self.store.swap(CURRENT, json.dumps(current._asdict()).encode(), version)
+
+    def remove_before(self, chain: Chain, last_complete: int) -> None:
         """Removes the earlier points, and each pack that only they or failed attempts have needed.
 
         No point takes up a pack again that its predecessor has dropped. So a later point needs only the packs of this
-        one, and later ones. The points go first, so that none is ever listed without its packs.
+        one, and later ones. The points go first, so that none is ever listed without its packs. The last complete
+        point stays with those that it builds on, however old it is.
         """
         with suppress(DamagedObjectError):  # The earlier points are then the better ones.
-            needed = self.read_state(chain.base)[1].packs
-            self._delete(POINTS, reversed(self._names_below(POINTS, chain.base)))
+            needed, spared = set(self.read_state(chain.base)[1].packs), range(0)
+            if 0 < last_complete < chain.base and not self.is_missing(last_complete):
+                header, state = self.read_state(last_complete)
+                needed, spared = needed | state.packs.keys(), range(header.base, last_complete + 1)
+            points = reversed(self._names_below(POINTS, chain.base))
+            self._delete(POINTS, (each for each in points if sequence_of(each) not in spared))
             self._delete(DATA, (each for each in self._names_below(DATA, chain.base + 1) if each not in needed))
 
     def _names_below(self, folder: str, sequence: int) -> list[str]:

@@ -4,8 +4,7 @@ import json
 import re
 import sys
 import zlib
-from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from itertools import starmap, takewhile
 from operator import eq
 from typing import Any, NamedTuple
@@ -13,10 +12,13 @@ from typing import Any, NamedTuple
 from kstore.errors import BackupError
 from kstore.log.recoveries import Recovery
 
-VERSION = 1
+# Version 1 lacks the fields that have defaults here.
+VERSION = 2
 POINTS, DATA, CURRENT = "points", "data", "current"
 HEADER = re.compile(rb"(kstore-point (\d+)((?: \d+)*)) (\d+)\n")
 MAX_HEADER_BYTES = 256
+MAX_CURRENT_BYTES = 4096
+MAX_NAMED = 20
 # The relative path of a file. A restore must not write outside of its directory, whatever the store contains.
 FILE_NAME = re.compile(r"(?:(?!\.\.?/)[^/\0]+/)?(?!\.\.?\Z)[^/\0]+")
 
@@ -24,9 +26,9 @@ FILE_NAME = re.compile(r"(?:(?!\.\.?/)[^/\0]+/)?(?!\.\.?\Z)[^/\0]+")
 class DamagedObjectError(BackupError):
     """An object is missing or damaged. No point before `sequence` needs it."""
 
-    def __init__(self, message: str, sequence: int) -> None:
+    def __init__(self, message: str, sequence: int, *, is_pack: bool = False) -> None:
         super().__init__(message)
-        self.sequence = sequence
+        self.sequence, self.is_pack = sequence, is_pack
 
 
 class Extent(NamedTuple):
@@ -36,10 +38,13 @@ class Extent(NamedTuple):
     position: int
     size: int
     crc: int
+    # Only in the backup of a cluster: the offset after its last batch, by which it can be fetched again.
+    next_offset: int = 0
 
 
 class File(NamedTuple):
     extents: tuple[Extent, ...]
+    # Zeros fill the file after its last extent.
     size: int
     # Shows whether the source's file still begins with these bytes.
     version: str
@@ -47,6 +52,21 @@ class File(NamedTuple):
     next_offset: int = 0
     last_crc: int = 0
     modified_ns: int = 0
+
+
+class Fetched(NamedTuple):
+    """What the backup of a cluster needs to continue the copy of a partition."""
+
+    # That of the last batch.
+    leader_epoch: int
+    # The producer ids and epochs of the transactions that are open after the last batch.
+    open_transactions: tuple[tuple[int, int], ...]
+    # Compaction has left gaps below this offset.
+    gaps_end: int
+    # The time at which the copy last had no records that the source had removed.
+    renewed_ms: int
+    # The number of offsets that the source has deleted or lost before they could be read.
+    missed_offsets: int
 
 
 class LogEntry(NamedTuple):
@@ -57,6 +77,7 @@ class LogEntry(NamedTuple):
     recoveries: tuple[Recovery, ...]
     # True if a truncation was noted since the previous point. It may not have removed its records yet.
     is_truncating: bool
+    fetched: Fetched | None = None
 
 
 class Pack(NamedTuple):
@@ -73,6 +94,13 @@ class Header(NamedTuple):
     size: int
     sent_bytes: int
     body_crc: int = 0
+    # The number of incomplete points in a row that end with this one.
+    incomplete_points: int = 0
+
+    @property
+    def last_complete(self) -> int:
+        """The sequence of the newest complete point up to this one, or 0."""
+        return self.sequence - self.incomplete_points
 
     @property
     def is_full(self) -> bool:
@@ -94,6 +122,14 @@ class Current(NamedTuple):
     # The last long gap between two such times. The backup was stopped, or the clock has jumped ahead.
     gap_start_ms: int = 0
     gap_end_ms: int = 0
+    # The only source that may add points, and the place of its running backup (rule one-writer).
+    source: str = ""
+    holder: str = ""
+    # It differs in each write.
+    beat: int = 0
+    # The last pack that an audit has read, and the time of that audit.
+    audited_pack: str = ""
+    audited_ms: int = 0
 
 
 class State(NamedTuple):
@@ -105,19 +141,30 @@ class State(NamedTuple):
     logs: dict[str, LogEntry]
     files: dict[str, File]
     packs: dict[str, Pack]
+    # The partitions that are behind the others, each with the reason. They make the point incomplete.
+    lagging: Mapping[str, str] = {}
+    # What the source has, but could not give to the backup, such as passwords.
+    omissions: tuple[str, ...] = ()
 
     @property
     def size(self) -> int:
         return sum(each.size for each in self.files.values())
 
 
-def used_bytes(files: Mapping[str, File]) -> Counter[str]:
+def used_bytes(files: Iterable[File]) -> dict[str, int]:
     """By the names of the packs."""
-    used: Counter[str] = Counter()
-    for file in files.values():
-        for pack, _, size, _ in file.extents:
-            used[pack] += size
+    used: dict[str, int] = {}
+    for file in files:
+        for pack, _, size, _, _ in file.extents:
+            used[pack] = used.get(pack, 0) + size
     return used
+
+
+def lagging_text(lagging: Mapping[str, str]) -> str:
+    """Names the partitions, and gives the reason for the first one."""
+    first, *others = sorted(lagging)
+    more = f" and {len(others) - MAX_NAMED} more" if len(others) > MAX_NAMED else ""
+    return f"{first} is behind ({lagging[first]})" + (f"; so are {', '.join(others[:MAX_NAMED])}{more}" * bool(others))
 
 
 def point_key(sequence: int) -> str:
@@ -142,7 +189,10 @@ def encode_point(header: Header, old: State | None, new: State) -> bytes:
     }
     body = {"logs": _changes(before.logs, new.logs), "files": files, "packs": _changes(before.packs, new.packs)}
     common = {} if old else {"source": new.source, "keep_ms": new.keep_ms, "chains": new.chains}
-    packed = zlib.compress(json.dumps(common | body, separators=(",", ":")).encode(), 3)
+    remarks = {
+        name: value for name in ("lagging", "omissions") if (value := getattr(new, name)) != getattr(before, name)
+    }
+    packed = zlib.compress(json.dumps(common | body | remarks, separators=(",", ":")).encode(), 3)
     line = f"kstore-point {VERSION} {' '.join(map(str, header._replace(body_crc=zlib.crc32(packed))))}".encode()
     return b"%s %d\n%s" % (line, zlib.crc32(line), packed)
 
@@ -162,7 +212,7 @@ def parse_header(content: bytes, sequence: int) -> Header | None:
     """None if it is damaged. Raises BackupError for a later version."""
     if (found := HEADER.match(content)) is None or zlib.crc32(found[1]) != int(found[4]):
         return None
-    if int(found[2]) != VERSION:
+    if int(found[2]) > VERSION:
         raise BackupError(f"the backup has format {int(found[2])}, and this kstore reads {VERSION}: upgrade kstore")
     header = Header(*map(int, found[3].split()))
     return header if header.sequence == sequence else None
@@ -184,7 +234,9 @@ def apply_point(state: State | None, content: bytes) -> State:
     _update(state.logs, {name: each and _parse_log(each) for name, each in body["logs"].items()})
     files = state.files
     _update(files, {name: each and _parse_file(files.get(name), *each) for name, each in body["files"].items()})
-    return state
+    return state._replace(
+        lagging=body.get("lagging", state.lagging), omissions=tuple(body.get("omissions", state.omissions))
+    )
 
 
 def _update[Value](table: dict[str, Value], changes: Mapping[str, Value | None]) -> None:
@@ -197,6 +249,10 @@ def _update[Value](table: dict[str, Value], changes: Mapping[str, Value | None])
 
 def _parse_log(fields: list[Any]) -> LogEntry:
     entry = LogEntry(*fields)
+    if entry.fetched is not None:
+        fetched = Fetched(*entry.fetched)
+        pairs = tuple((producer_id, epoch) for producer_id, epoch in fetched.open_transactions)
+        entry = entry._replace(fetched=fetched._replace(open_transactions=pairs))
     return entry._replace(recoveries=tuple(Recovery(*each) for each in entry.recoveries))
 
 

@@ -1,17 +1,24 @@
 """Sends the new bytes of one point. A large extent is a pack of its own, and small ones share packs."""
 
 import os
+from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from hashlib import sha256
 
 from zlib_ng.zlib_ng import crc32
 
-from kstore.client.stores.store import ObjectStore
+from kstore.client.stores.background import Call
+from kstore.client.stores.store import ObjectStore, StoreError
 from kstore.operations.backups.points.layout import DATA, Extent, Pack, pack_name
 
 MAX_EXTENT_BYTES = 8 << 20
 # An extent of this size is never sent again. It leaves the store as soon as no point has its file.
 LARGE_BYTES = 4 << 20
+SHARED_PACK_BYTES = 16 << 20
+# The source is read while packs of this size are on their way.
+UPLOADING_BYTES = 24 << 20
 
 
 class Packer:
@@ -31,7 +38,8 @@ class Packer:
         self._open: dict[bool, tuple[str, bytearray]] = {}
         self.packs: dict[str, Pack] = {}
         # No other attempt can use these packs, because their names are random.
-        self.shared_keys: list[str] = []
+        self._shared_keys: list[str] = []
+        self._uploads: deque[tuple[str, Call[None]]] = deque()
         self.sent_bytes = 0
 
     def add(self, data: bytes, *, is_sealed: bool = False) -> Extent:
@@ -44,23 +52,41 @@ class Packer:
         name, content = self._open[is_sealed]
         extent = Extent(name, len(content), len(data), crc32(data))
         content += data
-        if len(content) >= LARGE_BYTES:
+        if len(content) >= SHARED_PACK_BYTES:
             self._send_shared(is_sealed)
         return extent
 
     def finish(self) -> None:
+        """Returns when the store has all packs."""
         for is_sealed in list(self._open):
             self._send_shared(is_sealed)
+        self._wait(0)
+
+    def remove_shared_packs(self) -> None:
+        """For an attempt that has failed. A lasting fault would otherwise fill the store."""
+        while self._uploads:
+            with suppress(StoreError):
+                self._wait(0)
+        with suppress(StoreError):
+            self._store.delete(self._shared_keys)
 
     def _send_shared(self, is_sealed: bool) -> None:
         name, content = self._open.pop(is_sealed)
-        self.shared_keys.append(f"{DATA}/{name}")
+        self._shared_keys.append(f"{DATA}/{name}")
         self._send(name, bytes(content))
 
     def _send(self, name: str, content: bytes) -> None:
-        if self._present.get(name) != len(content):
-            self._store.write(f"{DATA}/{name}", content)
-            self._present[name] = len(content)
-            self.sent_bytes += len(content)
         self.packs[name] = Pack(len(content), self._now_ms)
-        self._advance(len(content))
+        if self._present.get(name) == len(content):
+            self._advance(len(content))
+            return
+        self._wait(UPLOADING_BYTES - len(content))
+        self._uploads.append((name, Call(partial(self._store.write, f"{DATA}/{name}", content))))
+
+    def _wait(self, most_bytes: int) -> None:
+        while self._uploads and sum(self.packs[name].size for name, _ in self._uploads) > most_bytes:
+            name, upload = self._uploads.popleft()
+            upload.result()
+            size = self._present[name] = self.packs[name].size
+            self.sent_bytes += size
+            self._advance(size)

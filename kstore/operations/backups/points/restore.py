@@ -1,38 +1,37 @@
-"""`kstore.restore`: finds a point, downloads it beside the new directory, builds its indexes, and renames it."""
+"""`kstore.restore`: finds a point, downloads it, builds its indexes, and moves the files into their directory."""
 
-import math
 import os
-import shutil
-import stat
-from bisect import bisect_right
-from collections.abc import Sequence
-from functools import partial
+from collections.abc import Collection, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
-from kstore._native.storage.new_files import Rights, set_rights
-from kstore._native.system import calls
-from kstore.client.stores.background import map_ahead
+from kstore._native.batches.builder import BatchBuilder
+from kstore.cluster.image import ClusterImage
 from kstore.cluster.metadata_log.metadata_load import read_image
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
+from kstore.cluster.records import encode_at_level
 from kstore.cluster.tiered import tiered_topics
 from kstore.common.times import Time, timestamp_ms_of, timestamp_text
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.process.descriptors import limit_read_files
 from kstore.errors import BackupError, KstoreError
-from kstore.log.dirs.parallel import run_all
 from kstore.log.file_table import ADOPT_FILE, RESTORED_FILE
-from kstore.log.storage.checkpoint_file import fsync_directory
-from kstore.log.storage.directory import parse_partition_dir_name
+from kstore.log.storage.directory import LOG_SUFFIX, parse_partition_dir_name
+from kstore.model import INTERNAL_TOPICS
 from kstore.operations.backups.building import OnProgress
 from kstore.operations.backups.indexing import Indexing, needs_adoption
+from kstore.operations.backups.points.choosing import UnusablePointError, point_at, require_complete, with_topics
+from kstore.operations.backups.points.continuity import identity_of
+from kstore.operations.backups.points.destination import Destination
 from kstore.operations.backups.points.download import Download
+from kstore.operations.backups.points.giving_up import give_up
+from kstore.operations.backups.points.health import omissions_of
 from kstore.operations.backups.points.history import History
-from kstore.operations.backups.points.layout import DamagedObjectError, Header, State
+from kstore.operations.backups.points.layout import DamagedObjectError, State
+from kstore.operations.backups.points.lease import Lease
 from kstore.operations.backups.readers import forget_lost_records
-from kstore.operations.backups.target import Target
-
-DIRECTORY_MODE, FILE_MODE = 0o750, 0o640
+from kstore.protocol.messages.metadata_records import RemoveTopicRecord
 
 RECOVERY_THREADS = 4
 
@@ -41,13 +40,15 @@ class RestoreResult(NamedTuple):
     """The result of `restore`, as a named tuple."""
 
     timestamp_ms: int
-    """The time of the point. The directory has every record that was acknowledged before it."""
+    """The time of the point. The directory has every record that was acknowledged before it, except `omissions`."""
     partitions: int
     """The number of partitions, not counting the metadata log."""
     restored_bytes: int
     """The size of the files that were downloaded."""
     needs_adoption: bool
     """True if there are tiered topics, whose archives `kstore remote adopt` has to give to the restored broker."""
+    omissions: tuple[str, ...]
+    """A text for each thing that is not restored, such as offsets that were given up, or a cluster's passwords."""
 
 
 def restore(
@@ -56,6 +57,10 @@ def restore(
     *,
     at: Time | None = None,
     point: int | None = None,
+    topics: Collection[str] | None = None,
+    incomplete: bool = False,
+    give_up: bool = False,
+    take_over: bool = False,
     endpoint: str | None = None,
     region: str | None = None,
     on_progress: OnProgress | None = None,
@@ -63,117 +68,141 @@ def restore(
     """Creates a log directory from a point of the backup in a store, and checks every byte of it.
 
     It takes the newest point, the last one that is not later than `at`, or the one with the number `point`. `directory`
-    must be new or empty. The other arguments are as for `backup`.
+    must be new or empty. With `topics` it gets only those, and the groups. `incomplete` allows a point in which some
+    partitions are behind, and `give_up` leaves out the records that are damaged in the store. With `take_over` the
+    directory replaces the source, and continues its backup under the same address. That is refused while the source's
+    backup is running, which takes 12 s to find out. The other arguments are as for `backup`.
 
     Raises BackupError if the restore is refused or fails, and leaves `directory` as it was. It can also raise OSError.
     """
     if at is not None and point is not None:
         raise ValueError("give only one of at and point")
+    if isinstance(topics, str) or (topics is not None and not topics):
+        raise ValueError(f"topics must be a list with at least one name, not {topics!r}")
     at_ms = None if at is None else timestamp_ms_of("at", at)
-    target = Target(os.path.realpath(expand_home(directory)), address)
-    if os.path.exists(target.path) and os.listdir(target.path):
-        raise BackupError(f"{target.path} is not empty: name a new directory")
+    destination = Destination(os.path.realpath(expand_home(directory)))
     limit_read_files()
     try:
         history = History(address, endpoint=endpoint, region=region)
-        sequences, download = history.require_sequences(), Download(history)
+        (lease := Lease(history)).read()
+        sequences, download = history.require_sequences(), Download(history, may_give_up=give_up)
         if point is not None and point not in sequences:
             raise BackupError(f"{history.address} has the points {sequences[0]} to {sequences[-1]}, but not {point}")
-        with target.locked():
+        with destination.locked():
+            if take_over:
+                lease.watch(sequences[-1])
             try:
-                header, state = history.read_state(point or _choose(history, sequences, at_ms))
-                return _restore(header, state, download, target, on_progress or (lambda *_: None))
+                chosen = point or (sequences[-1] if at_ms is None else point_at(history, sequences, at_ms))
+                header, state = history.read_state(chosen)
+                state = state if topics is None else with_topics(state, topics)
+                if not incomplete:
+                    require_complete(history, header, state)
+                destination.require_space(state.size)
+                losses = _Building(state, download, destination.new, topics).run(on_progress or (lambda *_: None))
             except DamagedObjectError as error:
-                raise BackupError(f"{error}. {_offer(history, sequences, download, error.sequence)}") from None
+                raise UnusablePointError(f"{error}. {_offer(history, sequences, error)}") from None
+            destination.make_durable()
+            if take_over:
+                lease.hand_over(identity_of([destination.new]), sequences[-1])
+            destination.install()
     except BackupError:
         raise
     except KstoreError as error:
         raise BackupError(f"the restore has failed: {error}") from error
+    behind = (f"the later records of {name} ({reason})" for name, reason in sorted(state.lagging.items()))
+    count, has_archives = (
+        len(state.logs.keys() - {str(METADATA_PARTITION)}),
+        Path(destination.path, ADOPT_FILE).exists(),
+    )
+    return RestoreResult(header.time_ms, count, state.size, has_archives, (*losses, *behind, *omissions_of(state)))
 
 
-def _choose(history: History, sequences: Sequence[int], at_ms: int | None) -> int:
-    def time_from(index: int) -> float:
-        """A point that cannot be read counts as late as the next one."""
-        return next((each.time_ms for each in map(history.read_header, sequences[index:]) if each), math.inf)
-
-    if at_ms is None:
-        return sequences[-1]
-    if not (count := bisect_right(range(len(sequences)), float(at_ms), key=time_from)):
-        if (first_ms := time_from(0)) == math.inf:
-            return sequences[0]
-        raise BackupError(f"the oldest point of {history.address} is from {timestamp_text(int(first_ms))}")
-    found = sequences[count - 1]
-    # A lost successor may be the point of that time, and its restore then fails with an offer.
-    may_be_later = found < sequences[-1] and time_from(count - 1) < at_ms and history.read_header(found + 1) is None
-    return found + may_be_later
-
-
-def _offer(history: History, sequences: Sequence[int], download: Download, below: int) -> str:
+def _offer(history: History, sequences: Sequence[int], error: DamagedObjectError) -> str:
+    download, below = Download(history), error.sequence
+    others = "--give-up restores all that is intact, and --topic only the topics that you name. " * error.is_pack
     for sequence in reversed(sequences):
         try:
-            if sequence < below:
-                header, state = history.read_state(sequence)
-                download.check(state)
-                return f"The newest whole point before it can be restored with --at {timestamp_text(header.time_ms)}"
-        except DamagedObjectError as error:
-            below = error.sequence
-    return "No earlier point is whole"
+            if sequence < below and not (found := history.read_state(sequence))[1].lagging:
+                download.check(found[1])
+                time = timestamp_text(found[0].time_ms)
+                return f"{others}The newest whole point before it can be restored with --at {time}"
+        except DamagedObjectError as earlier:
+            below = earlier.sequence
+    return f"{others}No earlier point is whole"
 
 
-def _restore(header: Header, state: State, download: Download, target: Target, show: OnProgress) -> RestoreResult:
-    disk = shutil.disk_usage(os.path.dirname(target.new))
-    if disk.total and disk.free < header.size:  # Some file systems report no sizes.
-        raise BackupError(f"{target.path} needs {header.size:,} bytes of free space, and has {disk.free:,}")
-    done = 0
+class _Building:
+    """Downloads the files of a point, and adds those that it leaves out. Raises KstoreError and OSError."""
 
-    def advance(size: int) -> None:
-        nonlocal done
-        show(done := done + size, header.size)
+    def __init__(self, state: State, download: Download, directory: str, topics: Collection[str] | None) -> None:
+        self._state, self._download, self._directory, self._topics = state, download, directory, topics
+        self._indexing = Indexing(directory)
+        self._tiered: list[str] = []
+        self._losses: list[str] = []
 
-    os.mkdir(target.new)
-    download.write(state, target.new, advance)
-    _complete(state, target.new)
-    _hand_over(target.new, os.stat(target.path if os.path.exists(target.path) else target.new))
-    os.rename(target.new, target.path)
-    fsync_directory(os.path.dirname(target.path))
-    count = len(state.logs.keys() - {str(METADATA_PARTITION)})
-    return RestoreResult(header.time_ms, count, header.size, os.path.exists(f"{target.path}/{ADOPT_FILE}"))
+    def run(self, show: OnProgress) -> list[str]:
+        """Returns the texts of what was given up. A log is indexed while the next ones are downloaded."""
+        state, directory, metadata = self._state, self._directory, str(METADATA_PARTITION)
+        done, total = 0, state.size
 
+        def advance(size: int) -> None:
+            nonlocal done
+            show(done := done + size, total)
 
-def _complete(state: State, directory: str) -> None:
-    """Adds the files that a point leaves out."""
-    logs = {key: entry for name, entry in state.logs.items() if (key := parse_partition_dir_name(name)) is not None}
-    tiered = []
-    if METADATA_PARTITION in logs:
-        tiered = tiered_topics(image := read_image(f"{directory}/{METADATA_PARTITION}"))
-        if needs_adoption(image):
-            Path(directory, ADOPT_FILE).touch()
-    indexing = Indexing(directory)
-    calls = [
-        partial(indexing.recover, key, entry.start_offset, entry.clean_offset, is_tiered=key.topic in tiered)
-        for key, entry in logs.items()
-    ]
-    run_all(calls, RECOVERY_THREADS, "indexed")
-    indexing.write_checkpoints()
-    for key, entry in logs.items():
-        forget_lost_records(directory, key, entry.recoveries)
-    Path(directory, RESTORED_FILE).write_text(f"{os.urandom(8).hex()}\n")
-
-
-def _hand_over(directory: str, owner: os.stat_result) -> None:
-    """Makes all files durable, gives them the owner of an existing empty directory, and closes them to other users."""
-
-    def complete(path: Path) -> None:
-        descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW)
+        first = {name: file for name, file in state.files.items() if name.startswith(f"{metadata}/")}
+        if metadata in state.logs:
+            for name in self._download.write(
+                state._replace(logs={metadata: state.logs[metadata]}, files=first), directory, advance
+            ):
+                self._complete_log(name)
+        others = state._replace(
+            logs={name: each for name, each in state.logs.items() if name != metadata},
+            files={name: file for name, file in state.files.items() if name not in first},
+        )
+        threads = ThreadPoolExecutor(RECOVERY_THREADS, "kstore-restore")
         try:
-            mode = DIRECTORY_MODE if stat.S_ISDIR(os.fstat(descriptor).st_mode) else FILE_MODE
-            set_rights(descriptor, Rights(owner.st_uid, owner.st_gid, mode & (owner.st_mode | 0o700), is_exact=True))
-            if mode == FILE_MODE:
-                calls.sync(descriptor)
+            for _ in threads.map(self._complete_log, self._download.write(others, directory, advance)):
+                pass
         finally:
-            os.close(descriptor)
-        if mode == DIRECTORY_MODE:
-            fsync_directory(str(path))
+            threads.shutdown(cancel_futures=True)
+        self._losses += give_up(state, "", directory, self._download.damaged)
+        self._indexing.write_checkpoints()
+        for name, entry in state.logs.items():
+            if (key := parse_partition_dir_name(name)) is not None:
+                forget_lost_records(directory, key, entry.recoveries)
+        Path(directory, RESTORED_FILE).write_text(f"{os.urandom(8).hex()}\n")
+        return sorted(self._losses)
 
-    for _ in map_ahead(complete, [*Path(directory).rglob("*"), Path(directory)]):
-        pass
+    def _complete_log(self, name: str) -> None:
+        if (key := parse_partition_dir_name(name)) is None:
+            return
+        if self._download.damaged:
+            self._losses.extend(give_up(self._state, name, self._directory, self._download.damaged))
+        for path in Path(self._directory, name).glob(f"*{LOG_SUFFIX}"):
+            # Retention takes this time for records without a timestamp.
+            if modified_ns := self._state.files[f"{name}/{path.name}"].modified_ns:
+                os.utime(path, ns=(modified_ns, modified_ns))
+        if key == METADATA_PARTITION:
+            self._read_metadata(f"{self._directory}/{name}")
+        entry = self._state.logs[name]
+        self._indexing.recover(key, entry.start_offset, entry.clean_offset, is_tiered=key.topic in self._tiered)
+
+    def _read_metadata(self, path: str) -> None:
+        image = read_image(path)
+        if self._topics is not None and (others := image.topics.keys() - {*self._topics, *INTERNAL_TOPICS}):
+            _delete_topics(path, image, others)
+            image = read_image(path)
+        self._tiered = tiered_topics(image)
+        if needs_adoption(image):
+            Path(self._directory, ADOPT_FILE).touch()
+
+
+def _delete_topics(metadata_path: str, image: ClusterImage, names: Collection[str]) -> None:
+    """A broker would otherwise report their partitions as lost."""
+    builder = BatchBuilder(base_offset=image.offset + 1, partition_leader_epoch=image.epoch)
+    for name in sorted(names):
+        builder.append(
+            0, None, encode_at_level(RemoveTopicRecord(topic_id=image.topics[name].id), image.metadata_version)
+        )
+    with max(Path(metadata_path).glob(f"*{LOG_SUFFIX}")).open("ab") as segment:
+        segment.write(builder.build())

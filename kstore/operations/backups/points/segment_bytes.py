@@ -1,6 +1,7 @@
 """Compares a pinned segment with its copy in the last point, and checks and sends the batches that are new."""
 
 import os
+from collections.abc import Iterator
 from itertools import accumulate
 
 from zlib_ng.zlib_ng import crc32
@@ -23,7 +24,7 @@ def begins_with(pin: Pin, file: File) -> bool:
     if not file.size or (inode == pin.status.st_ino and (pin.size, pin.tail_crc) == (file.size, tail_crc)):
         return True
     with pin.opened(closes=False) as descriptor:
-        if tail_crc_of(descriptor, file.size) != tail_crc:
+        if inode and tail_crc_of(descriptor, file.size) != tail_crc:  # A fetched segment has had no inode.
             return False
         positions = accumulate((each.size for each in file.extents), initial=0)
         return inode == pin.status.st_ino or all(
@@ -32,30 +33,32 @@ def begins_with(pin: Pin, file: File) -> bool:
         )
 
 
-def send_segment(log: SourceLog, pin: Pin, following: Pin | None, known: File | None, packer: Packer) -> File:
-    """`known` is the beginning of the segment that the store has. Raises ChangedError, StoreError, OSError."""
+def send_segment(log: SourceLog, pin: Pin, following: Pin | None, known: File | None, packer: Packer) -> Iterator[File]:
+    """Yields the file after each step, so that the part before a damaged batch need not be sent again.
+
+    `known` is the beginning of the segment that the store has. Raises ChangedError, StoreError, OSError.
+    """
     file = known or File((), 0, "0 0", pin.base_offset, 0, pin.status.st_mtime_ns)
+    if file.size and not file.version.startswith(f"{pin.status.st_ino} "):
+        with pin.opened(closes=False) as descriptor:
+            file = file._replace(version=_version_of(pin, descriptor, file.size))
+    yield file
     if file.size < pin.size and file.next_offset != log.end_offset:
+        check, first_offset = new_check(pin, file.next_offset, following), file.next_offset
         with pin.opened() as descriptor:
-            file = _send_batches(log, pin, following, file, descriptor, packer)
-    elif file.size:
-        file = file._replace(version=f"{pin.status.st_ino} {file.version.split()[1]}")
+            while file.size < pin.size and file.next_offset != log.end_offset:
+                data, last = _read_batches(log, pin, descriptor, file.size)
+                if last is None or check.feed(data, file.size) != len(data):
+                    raise damage(pin, f"there is no valid batch at offset {check.next_offset}")
+                check_gaps(log, pin, first_offset, check)
+                extents = *file.extents, packer.add(data, is_sealed=following is not None)
+                version = _version_of(pin, descriptor, size := file.size + len(data))
+                yield (file := File(extents, size, version, check.next_offset, last.crc, pin.status.st_mtime_ns))
     check_end(log, pin, following, file.next_offset)
-    return file
 
 
-def _send_batches(log: SourceLog, pin: Pin, following: Pin | None, old: File, descriptor: int, packer: Packer) -> File:
-    check = new_check(pin, old.next_offset, following)
-    extents, position, last_crc = list(old.extents), old.size, old.last_crc
-    while position < pin.size and check.next_offset != log.end_offset:
-        data, last = _read_batches(log, pin, descriptor, position)
-        if last is None or check.feed(data, position) != len(data):
-            raise damage(pin, f"there is no valid batch at offset {check.next_offset}")
-        extents.append(packer.add(data, is_sealed=following is not None))
-        position, last_crc = position + len(data), last.crc
-    check_gaps(log, pin, old.next_offset, check)
-    version = f"{pin.status.st_ino} {tail_crc_of(descriptor, position)}"
-    return File(tuple(extents), position, version, check.next_offset, last_crc, pin.status.st_mtime_ns)
+def _version_of(pin: Pin, descriptor: int, size: int) -> str:
+    return f"{pin.status.st_ino} {tail_crc_of(descriptor, size)}"
 
 
 def _read_batches(log: SourceLog, pin: Pin, descriptor: int, position: int) -> tuple[bytes, RecordBatch | None]:

@@ -118,6 +118,7 @@ class StandaloneBackend(MetadataBackend):
         logs.set_aside_strays()
         await self._topics.start(self._topics.first_records)
         lost.forget_found()
+        self._direct_backup()
         accept_connections()
 
     def close(self) -> list[str]:
@@ -134,8 +135,15 @@ class StandaloneBackend(MetadataBackend):
     def periodic_tasks(self) -> Iterable[Periodic]:
         return [(METADATA_CHECK_MS, self.tend_metadata), (CUT_CHECK_MS, self.answer_backups)]
 
+    def _direct_backup(self) -> None:
+        if (backup := self._context.backup) is not None:
+            backup.follow({each.path for each in self._context.replicas.logs.dirs if each.failure is not None})
+
     async def answer_backups(self) -> None:
-        if self._snapshots.poll(self._context.clock.monotonic_ms()):
+        self._direct_backup()
+        async with self._topics.changing:
+            has_changed = self._snapshots.poll(self._context.clock.monotonic_ms(), self.metadata.image)
+        if has_changed:
             try:
                 for _ in range(FLUSH_LOOKS):
                     if not self._snapshots.note_durable_offsets():

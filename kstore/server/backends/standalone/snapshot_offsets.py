@@ -11,12 +11,13 @@ remove records of the snapshot in favour of later ones. A restore then equals a 
 """
 
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from io import FileIO
 from typing import NamedTuple
 
 from kstore._native.system.byte_locks import SHARED, UNLOCKED, locked_range, try_lock
+from kstore.cluster.image import ClusterImage
 from kstore.log.dirs.manager import LogManager
 from kstore.log.file_table import META_PROPERTIES, SNAPSHOT_OFFSETS_FILE
 from kstore.log.storage.checkpoint_file import read_file, replace_file
@@ -38,6 +39,11 @@ class SnapshotOffsets(NamedTuple):
     end_offsets: dict[str, int]
     # The backup has to sync the records from these offsets on.
     durable_offsets: Mapping[str, int] = {}
+    # The metadata log up to this offset has exactly the topics of the snapshot. Their ids are hexadecimal.
+    metadata_end: int | None = None
+    topic_ids: Mapping[str, str] = {}
+    # The partitions that the broker does not serve.
+    offline: Sequence[str] = ()
 
 
 def read_snapshot_offsets(directory: str) -> SnapshotOffsets | None:
@@ -68,8 +74,8 @@ class SnapshotService:
         with suppress(OSError):
             self._has_locks = try_lock(self._file.fileno(), SHARED, ANSWERING_BYTE, 1)
 
-    def poll(self, monotonic_ms: int) -> bool:
-        """Takes or withdraws a snapshot. True if its file has to change."""
+    def poll(self, monotonic_ms: int, image: ClusterImage) -> bool:
+        """Takes or withdraws a snapshot. True if its file has to change. No change of `image` may be under way."""
         if not self._has_locks:
             return False
         if self._request is not None and monotonic_ms >= self._deadline_ms:
@@ -83,17 +89,24 @@ class SnapshotService:
             self._request = self._find_request()
         if self._request is not None and self._request != known:
             self._keep_segments(True)
-            starts = {str(name): log.log_start_offset for name, log in self._logs.logs.items()}
-            ends = {str(name): log.log_end_offset for name, log in self._logs.logs.items()}
-            self._offsets, self._deadline_ms = (
-                SnapshotOffsets(self._request, starts, ends),
-                monotonic_ms + LONGEST_HOLD_MS,
-            )
+            self._offsets, self._deadline_ms = self._take(self._request, image), monotonic_ms + LONGEST_HOLD_MS
             return True
         if self._offsets is not None and self._request is None:
             self._offsets = None
             return True
         return False
+
+    def _take(self, request: Request, image: ClusterImage) -> SnapshotOffsets:
+        logs = {str(name): log for name, log in self._logs.logs.items() if log.log_dir.failure is None}
+        names = (f"{topic.name}-{number}" for topic in image.topics.values() for number in topic.partitions)
+        return SnapshotOffsets(
+            request,
+            {name: log.log_start_offset for name, log in logs.items()},
+            {name: log.log_end_offset for name, log in logs.items()},
+            metadata_end=image.offset + 1,
+            topic_ids={topic.name: topic.id.hex() for topic in image.topics.values()},
+            offline=[name for name in names if name not in logs],
+        )
 
     def note_durable_offsets(self) -> bool:
         """To be called between `poll` and `write`. True if a flush that is under way would raise one of them."""

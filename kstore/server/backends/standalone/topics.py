@@ -64,7 +64,8 @@ class Topics(Catalog):
         self._broker_id = broker_id
         self._elsewhere = elsewhere
         replicas.offline.update((key, replicas.logs.offline[key]) for key in elsewhere)
-        self._changing = asyncio.Lock()
+        # While it is free, the logs agree with the image.
+        self.changing = asyncio.Lock()
         # Partitions whose log directory differs from the image.
         self._moved: dict[TopicPartition, bytes] = {}
         # The decision of the start, until a full disk has taken its records.
@@ -128,7 +129,7 @@ class Topics(Catalog):
                 await self.change(self._postponed_start)
                 self._postponed_start = None
         if has_space_again:
-            async with self._changing:
+            async with self.changing:
                 self.create_missing_logs()
 
     def create_missing_logs(self) -> None:
@@ -145,7 +146,7 @@ class Topics(Catalog):
 
         `on_written` is called right before they are applied. Raises what it or `decide` raises.
         """
-        async with self._changing:
+        async with self.changing:
             before = self.metadata.image
             await self._write(decide)
             if self.metadata.image is not before:
@@ -158,7 +159,7 @@ class Topics(Catalog):
 
     async def note_move(self, key: TopicPartition) -> None:
         """Writes down the new log directory of a partition, so that a store on the old one does not create it again."""
-        async with self._changing:
+        async with self.changing:
             held, partition = self._replicas.partitions.get(key), self.image.partition(key)
             if held is not None and partition is not None:
                 self._note_directory(held, partition)

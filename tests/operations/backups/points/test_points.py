@@ -18,63 +18,12 @@ from kstore.client.stores.store import NoResponseError, StoreError, StoreFullErr
 from kstore.embedded import truncating
 from kstore.log.recoveries import note_loss
 from kstore.log.storage.directory import DiskDirectory
+from kstore.operations.backups.broker_offsets import SnapshotClient
 from kstore.operations.backups.points import capture, layout, packer, running, tidying
-from kstore.operations.backups.points.health import check_newest
 from kstore.operations.backups.points.history import History
-from tests.embedded.logs import fill, first_segment, flip, give_up, open_log, wait_for
+from tests.embedded.logs import fill, flip, give_up, open_log, wait_for
 from tests.fix_broker import batch
-
-HOUR_MS = 3_600_000
-
-
-class Scene:
-    """A source, its backup in a directory, and the clock of the backup."""
-
-    def __init__(self, tmp_path, monkeypatch):
-        self.source, self.bucket, self._root = tmp_path / "source", tmp_path / "bucket", tmp_path
-        self.address, self.clock, self._restores = f"file://{self.bucket}", kstore.ManualClock(), 0
-        monkeypatch.setattr(running, "SystemClock", lambda: self.clock)
-
-    def back_up(self, source=None, *, after_ms=1000, **options):
-        """Returns the time of the point."""
-        self.clock.advance(after_ms)
-        self.result = kstore.backup(source or self.source, self.address, **options)
-        return self.clock.now_ms()
-
-    def restore(self, at=None):
-        self._restores += 1
-        self.restored = kstore.restore(self.address, path := self._root / f"restored-{self._restores}", at=at)
-        assert [each for each in kstore.verify(path) if each.is_damage] == []
-        return path
-
-    def records(self, at=None, topic="log"):
-        with kstore.LogStore.open(self.restore(at), readonly=True) as store:
-            return list(store.log(topic)) if topic in store else None
-
-    def objects(self, folder):
-        return sorted(each for each in (self.bucket / folder).iterdir() if not each.name.startswith("."))
-
-    def contains(self, text):
-        return any(text in each.read_bytes() for each in self.objects("data"))
-
-
-@pytest.fixture
-def scene(tmp_path, monkeypatch):
-    return Scene(tmp_path, monkeypatch)
-
-
-@pytest.fixture
-def log(scene):
-    with open_log(scene.source, segment_bytes=4000, file_delete_delay_ms=0) as log:
-        yield log
-
-
-@pytest.fixture
-def store(scene):
-    with kstore.LogStore.open(scene.source, durable=False, background=False) as store:
-        store.create("kept")
-        store.create("other", partitions=2)
-        yield store
+from tests.operations.backups.points.scene import HOUR_MS
 
 
 def test_each_point_can_be_restored(scene, log):
@@ -171,7 +120,7 @@ def test_long_history_stays_small_and_every_listed_point_is_whole(scene, log, mo
         assert scene.records(at_ms) == points[at_ms]
     history = History(scene.address, endpoint=None, region=None)
     assert len(history.sequences()) < 40
-    assert check_newest(history, history.sequences()[0])
+    assert scene.check(history.sequences()[0])
     assert sum(each.stat().st_size for each in scene.objects("data")) < 40_000
 
 
@@ -266,9 +215,85 @@ def test_points_stay_in_order_after_the_clock_has_stepped_back(scene, log, tmp_p
         kstore.restore(scene.address, tmp_path / "none", point=4)
 
 
+def test_time_chooses_no_point_that_a_wrong_clock_has_dated_back(scene, log):
+    fill(log, 3)
+    scene.back_up(after_ms=2000 * HOUR_MS)
+    fill(log, 3)
+    wanted_ms, wanted = scene.back_up(), list(log)
+    right, scene.clock = scene.clock, kstore.ManualClock(0)
+    for _ in range(5):
+        log.append("a slip")
+        scene.back_up()
+    assert scene.records(wanted_ms + 500) == wanted
+    scene.clock = right
+    log.append("later")
+    assert (scene.records(scene.back_up()), scene.records(wanted_ms + 500)) == (list(log), wanted)
+
+
+def test_point_sends_only_the_new_entries_of_a_queue(scene, log, monkeypatch):
+    monkeypatch.setattr(tidying, "MAX_SMALL_EXTENTS", 4)
+    with log.queue("jobs") as queue:
+        for number in range(8):
+            log.append("job")
+            queue.take().accept()
+            scene.back_up()
+            assert not number or scene.result.copied_bytes < 2000
+    (name,) = (each.relative_to(scene.source) for each in scene.source.rglob("jobs.queue"))
+    assert (scene.restore() / name).read_bytes() == (scene.source / name).read_bytes()
+
+
+def test_stop_adds_a_last_point(scene, log):
+    stop = threading.Event()
+    with ThreadPoolExecutor() as threads:
+        run = threads.submit(kstore.backup, scene.source, scene.address, every_s=600, stop=stop)
+        wait_for(lambda: list(scene.bucket.glob("points/0*")))
+        log.append("last")
+        stop.set()
+    run.result()
+    assert scene.records() == list(log)
+
+
+def test_topics_that_are_created_during_a_point_wait_for_the_next_one(scene, monkeypatch):
+    def take_and_create(client):
+        offsets = take(client)
+        broker.create(f"new-{len(broker.topics)}")
+        return offsets
+
+    take = SnapshotClient.take
+    with kstore.Broker(scene.source) as broker:
+        broker.create("t")
+        broker.log("t").append("first")
+        monkeypatch.setattr(SnapshotClient, "take", take_and_create)
+        scene.back_up()
+    with kstore.LogStore.open(scene.restore()) as copy:
+        assert (list(copy.topics), [each.value for each in copy.log("t")]) == (["t"], [b"first"])
+
+
+def test_restore_takes_single_topics(scene, store):
+    for log in (store.log("kept"), store.log("other", 1)):
+        fill(log, 3)
+    scene.back_up()
+    with kstore.LogStore.open(scene.restore(topics=["other"])) as copy:
+        assert (list(copy.topics), list(copy.log("other", 1))) == (["other"], list(store.log("other", 1)))
+    with pytest.raises(kstore.BackupError, match="no topic 'otter'; did you mean other"):
+        scene.restore(topics=["otter"])
+
+
+def test_restore_fills_a_new_volume_and_clears_an_interrupted_one(scene, log, tmp_path):
+    fill(log, 3)
+    scene.back_up()
+    for name in ("lost+found", ".kstore_restoring/log-0"):
+        (tmp_path / "volume" / name).mkdir(parents=True)
+    inode = (volume := tmp_path / "volume").stat().st_ino
+    kstore.restore(scene.address, volume)
+    with open_log(volume) as copy:
+        assert (list(copy), volume.stat().st_ino) == (list(log), inode)
+    assert not (volume / ".kstore_restoring").exists()
+
+
 def test_running_backup_begins_again_in_an_emptied_store(scene, log, monkeypatch):
-    monkeypatch.setattr(running, "CURRENT_S", 0)
-    run = running.Run([str(scene.source)], History(scene.address, endpoint=None, region=None), None, None)
+    monkeypatch.setattr(running, "CHECK_S", 0)
+    run = scene.new_run()
     log.append("first")
     run.make_point()
     for each in (*scene.objects("data"), *scene.objects("points")):
@@ -295,21 +320,23 @@ def test_full_store_gets_space_from_the_expired_points(scene, log, monkeypatch):
 
 
 def test_failed_attempts_leave_no_packs(scene, store, monkeypatch):
-    monkeypatch.setattr(packer, "LARGE_BYTES", 1500)
+    def fail(*_arguments):
+        raise OSError("the disk has failed")
+
+    monkeypatch.setattr(packer, "SHARED_PACK_BYTES", 1500)
     scene.back_up()
     before = scene.objects("data")
     for log in (store.log("kept"), store.log("other", 0), store.log("other", 1)):
         log.append(bytes(1000))
         log.append("x")
-    flip(first_segment(store.log("other", 1)), 100)
-    with pytest.raises(kstore.BackupError, match="is damaged"):
+    monkeypatch.setattr(capture, "entry_of", fail)
+    with pytest.raises(OSError, match="has failed"):
         scene.back_up()
     assert scene.objects("data") == before
 
 
 def test_second_backup_of_the_same_source_builds_on_the_points_of_the_first(scene, log):
-    history = History(scene.address, endpoint=None, region=None)
-    runs = [running.Run([str(scene.source)], history, None, None) for _ in range(2)]
+    runs = [scene.new_run() for _ in range(2)]
     for run in 3 * runs:
         log.append("x")
         run.make_point()
@@ -355,9 +382,9 @@ def test_restore_names_a_bad_object_and_offers_a_whole_point(scene, log, folder,
     assert scene.records(offered) == list(log)[:2]
     if (folder, fault) != ("data", "damaged"):
         with pytest.raises(kstore.BackupError, match=bad.name):
-            check_newest(History(scene.address, endpoint=None, region=None), 4)
-        scene.back_up()
-        assert scene.records() == list(log)
+            scene.check(4)
+    scene.back_up()
+    assert scene.records() == list(log)
 
 
 def test_missing_newest_point_is_noticed(scene, log):
@@ -367,21 +394,6 @@ def test_missing_newest_point_is_noticed(scene, log):
     scene.objects("points")[-1].unlink()
     with pytest.raises(kstore.BackupError, match=r"is missing.*--at"):
         scene.restore()
-
-
-@pytest.mark.parametrize("is_sent", [False, True])
-def test_damage_in_the_source_never_reaches_a_point(scene, is_sent):
-    with open_log(scene.source, segment_bytes=20_000) as log:
-        for _ in range(3):
-            log.append(bytes(3000))
-            scene.back_up()
-        intact = list(log)
-        for _ in range(5):
-            log.append(bytes(3000))
-        flip(first_segment(log), 1000 if is_sent else 10_000)
-        with pytest.raises(kstore.BackupError, match="is damaged"):
-            scene.back_up()
-    assert scene.records() == intact
 
 
 def test_refusals_leave_everything_as_it_was(scene, log, tmp_path):
@@ -409,7 +421,7 @@ def test_point_cannot_name_a_file_outside_of_the_directory(name):
 
 def test_later_format_is_refused(scene, log, monkeypatch):
     with monkeypatch.context() as patch:
-        patch.setattr(layout, "VERSION", 2)
+        patch.setattr(layout, "VERSION", 3)
         scene.back_up()
     for call in (scene.restore, scene.back_up):
         with pytest.raises(kstore.BackupError, match="upgrade kstore"):

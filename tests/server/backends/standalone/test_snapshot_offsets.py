@@ -5,6 +5,7 @@ from contextlib import ExitStack, closing
 import pytest
 
 from kstore._native.system.byte_locks import SHARED, try_lock
+from kstore.cluster.image import ClusterImage
 from kstore.log.file_table import SNAPSHOT_OFFSETS_FILE
 from kstore.operations.backups import broker_offsets
 from kstore.operations.backups.pins import ChangedError
@@ -37,7 +38,7 @@ def ask(tmp_path):
 
 
 def answer(service, now_ms=0):
-    if service.poll(now_ms):
+    if service.poll(now_ms, ClusterImage()):
         try:
             service.write()
         finally:

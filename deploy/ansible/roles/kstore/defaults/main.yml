@@ -5,6 +5,7 @@ kstore_python: ""
 kstore_log_dirs: [/data/kafka-logs]
 kstore_properties: {}
 kstore_durable: true
+kstore_backup_url: ""
 kstore_memory_max: 90%
 kstore_wait_s: 3600
 kstore_accept_data_loss: false

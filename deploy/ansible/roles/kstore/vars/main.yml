@@ -63,6 +63,9 @@ kstore_secured_properties:
 
 kstore_store_dirs: "{{ [cluster_store[7:] | urldecode] if cluster_store.startswith('file:///') else [] }}"
 
+kstore_runs_backup: "{{ kstore_backup_url | length > 0 and inventory_hostname == groups.kafka | first }}"
+kstore_backup_units: [kstore-backup.service, kstore-backup-check.timer, kstore-backup-check.service]
+
 # For the command `kstore` of a release.
 kstore_client_environment: "{{ {'KSTORE_CLIENT_CONFIG': '/etc/kstore/admin.properties'} if cluster_is_secured | bool else {} }}"
 
