@@ -1,9 +1,9 @@
 """`kstore cluster backup` of three brokers with three replicas, into MinIO, which is 30 ms away.
 
 The first copy of 120 partitions takes turns with a bare consumer that uploads the same bytes: it fetches from all
-brokers at once, looks only at the offsets, and stores each response. A restore takes turns with a bare download, and with
-writing as many bytes to the disk. Then the cluster gets 5,000 records of 500 B per second, in turns with and without the
-backup, and last the same load in 2,000 partitions.
+brokers at once, looks only at the offsets, and stores each response. A restore takes turns with a bare download, and
+with writing as many bytes to the disk. Then the cluster gets 5,000 records of 500 B per second, in turns with and
+without the backup, and last the same load in 2,000 partitions.
 """
 
 import os
@@ -107,9 +107,7 @@ def main(short: bool = False, rounds: int = 3, gigabytes: float = 5) -> bool:
             disk_s = timed(write_bare, work / "file", history.read_header(history.sequences()[-1]).size)
             (work / "file").unlink()
             restores.append((backup.time_download(history), disk_s, backup.time_restore(history, work / "restored")))
-            say(
-                f"seconds of the bare copy and ours: {copies[-1]}; of the download, the disk and the restore: {restores[-1]}"
-            )
+            say(f"seconds of the bare copy and ours: {copies[-1]}; of download, disk and restore: {restores[-1]}")
             if number + 1 < rounds:
                 shutil.rmtree(minio.directory / "data" / history.address.split("/")[2])
         producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True})

@@ -39,7 +39,7 @@ FEATURES = (GROUP_VERSION, SHARE_VERSION, TRANSACTION_VERSION)
 # Those of a broker with default settings. A topic keeps what it has inherited by the rules of an import.
 TOPIC_DEFAULTS = {name: key.default or "" for name, key in TOPIC_KEYS.items()} | {settings.RETENTION: "-1"}
 # Reading all definitions takes at most this part of the time, which matters only with thousands of topics or ACLs.
-TIME_PART = 1 / 50
+TIME_PART, LONGEST_PAUSE_S = 1 / 50, 30.0
 RECORDS_PER_BATCH = 1000
 
 
@@ -76,7 +76,11 @@ class Definitions:
             del self.applied[name], self._saved[name], self._omitted[f"settings of the topic {name}"]
         self._topic_ids = topic_ids
         if reads_all:
-            self._due_s = began_s + (monotonic() - began_s) / TIME_PART
+            self._due_s = began_s + min((monotonic() - began_s) / TIME_PART, LONGEST_PAUSE_S)
+
+    def expire(self) -> None:
+        """Makes the next `refresh` read everything."""
+        self._due_s = 0.0
 
     def _read_cluster(self, survey: Survey) -> None:
         acls = reading.read_acls(self._client) or []

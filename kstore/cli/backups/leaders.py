@@ -103,6 +103,9 @@ class Leaders:
         if passing:
             raise RepeatError(passing[0])
 
+    def note_progress(self, key: Key) -> None:
+        self._failing_since_s.pop(key, None)
+
     def is_served(self, key: Key) -> bool:
         return key in self.partitions and key not in self.given_up
 
@@ -136,7 +139,7 @@ class Leaders:
         return {key: each.offset for key, each in self._answers(keys, results).items()}
 
     def epoch_ends(self, epochs: Mapping[Key, int]) -> dict[Key, int]:
-        """The offsets at which these epochs end. It is -1 for an epoch that is later than the leader's."""
+        """The offsets at which these epochs end. It is -1 for an epoch that the leader's log lacks (KIP-279)."""
         kind, leaders = OffsetForLeaderEpochRequest, self.partitions
 
         def request_for(topics: ByTopic) -> OffsetForLeaderEpochRequest:
@@ -163,7 +166,8 @@ class Leaders:
             for topic in one.topics
             for each in topic.partitions
         }
-        return {key: each.end_offset for key, each in self._answers(epochs, results).items()}
+        answers = self._answers(epochs, results).items()
+        return {key: each.end_offset if each.leader_epoch >= epochs[key] else -1 for key, each in answers}
 
     def fetch(self, offsets: Mapping[Key, int], max_bytes: int) -> dict[Key, bytes | None]:
         """Up to `max_bytes` from each leader, in the order of `offsets`. None for an offset that is out of range."""

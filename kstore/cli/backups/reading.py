@@ -28,9 +28,9 @@ class Piece(NamedTuple):
 
 
 def read_ranges(leaders: Leaders, ranges: Mapping[Key, range], response_bytes: int = RESPONSE_BYTES) -> Iterator[Piece]:
-    """The batches that begin before the end of each range. A partition that is given up ends early.
+    """The batches that cover each range. If compaction has removed its end, the next batch shows that.
 
-    Raises RepeatError and CommandError.
+    A partition that is given up ends early. Raises RepeatError and CommandError.
     """
     unread = {key: each for key, each in ranges.items() if each and leaders.is_served(key)}
     most = len(unread)
@@ -51,7 +51,9 @@ def read_ranges(leaders: Leaders, ranges: Mapping[Key, range], response_bytes: i
                     unread[key] = rest
                 else:
                     del unread[key]
-                yield from [Piece(key, batches)] if batches else ()
+                if batches:
+                    leaders.note_progress(key)
+                    yield Piece(key, batches)
             else:
                 continue
             has_progress = True
@@ -67,8 +69,8 @@ def _whole_batches(leaders: Leaders, key: Key, data: bytes, wanted: range) -> tu
     next_offset = wanted.start
     try:
         for batch in iter_batches(data, allow_partial_tail=True):
-            if batch.base_offset >= wanted.stop and (batches or batch.is_crc_valid()):
-                return batches, range(0)
+            if next_offset >= wanted.stop:
+                break
             batch.ensure_valid()
             if batch.last_offset < next_offset or (batches and batch.base_offset < next_offset):
                 raise CorruptRecordError(f"a batch has the offset {batch.base_offset}")

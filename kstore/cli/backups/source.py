@@ -1,9 +1,10 @@
 """A cluster as the source of points. It repeats a round until one is consistent, and keeps what it has copied."""
 
 import logging
+import math
 import os
-from collections import defaultdict
-from collections.abc import Mapping
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping
 from time import monotonic, sleep
 
 from kstore.cli.backups import leaders as leading
@@ -12,7 +13,7 @@ from kstore.cli.backups.decisions import Decisions
 from kstore.cli.backups.definitions import Definitions
 from kstore.cli.backups.leaders import Leaders, RepeatError, name_of
 from kstore.cli.backups.partition_copy import PartitionCopy, made_up_segment
-from kstore.cli.backups.reading import read_ranges
+from kstore.cli.backups.reading import Piece, read_ranges
 from kstore.cli.backups.tending import Tending
 from kstore.cli.clients.refusals import PermanentError
 from kstore.cli.terminal.errors import CommandError, UsageError
@@ -46,8 +47,11 @@ LONG_COPY_S = 2.0
 # A first copy saves its progress in an incomplete point at this interval.
 SAVE_S = 60.0
 SIZES_S = 60.0
+# A partition stays behind if so many rounds of one point have missed records of it.
+MAX_MISSES = 8
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.01, 0.5
 UNFINISHED = "the first copy is still running"
+OUTRUN = "records keep being deleted or compacted before they are read"
 LOST = "the source has lost records"
 
 
@@ -85,6 +89,7 @@ class Cluster:
     def capture(self, order: Order) -> Captured:
         self._order, self._began_s = order, monotonic()
         if order.old.files is not self._files:
+            self._definitions.expire()
             self._copies, self._stored = {}, defaultdict(dict)
             for path, file in order.old.files.items():
                 directory, _, name = path.rpartition("/")
@@ -100,18 +105,18 @@ class Cluster:
         except CommandError as error:
             raise BackupError(str(error)) from error
         state = self._state(cut)
-        self._files = order.old.files if state.files == order.old.files else state.files
         successors = (each.successor for each in self._copies.values() if each.successor is not None)
         prepared = used_bytes(file for each in successors for file in each.segments.values())
+        is_unchanged = state.files == order.old.files and prepared.keys() <= order.old.packs.keys()
+        self._files = order.old.files if is_unchanged else state.files
         return Captured(
             state._replace(files=self._files), max(0, state.size - self._new_bytes), prepared, is_unfinished
         )
 
     def _repeat_rounds(self) -> Cut:
         pause_s, deadline = FIRST_PAUSE_S, monotonic() + 2 * leading.PATIENCE_S
-        is_first, self._copy_s = True, float("inf")
+        is_first, self._copy_s, self._copying_s, self._misses = True, math.inf, 0.0, Counter[Key]()
         while True:
-            began_s = monotonic()
             try:
                 if not is_first or not self._leaders.partitions:
                     self._leaders.refresh()
@@ -120,8 +125,7 @@ class Cluster:
             except PermanentError, UsageError:
                 raise
             except (RepeatError, CommandError) as error:
-                deadline += (monotonic() - began_s) * isinstance(error, CatchingUpError)
-                if monotonic() > deadline:
+                if monotonic() > deadline + self._copying_s:
                     raise CommandError(str(error)) from None
                 sleep(0 if isinstance(error, CatchingUpError) else pause_s)
             is_first, pause_s = False, min(2 * pause_s, LONGEST_PAUSE_S)
@@ -129,7 +133,6 @@ class Cluster:
     def _round(self) -> Cut:
         """The steps are those of docs/internals/cluster-backup.md."""
         leaders, copies = self._leaders, self._copies
-        self._has_missed = False
         self._starts = self._read_starts()
         self._follow_topics(self._starts)
         self._check_continued()
@@ -141,18 +144,15 @@ class Cluster:
         self._refresh()
         ends |= leaders.offsets([key for key in copies if key not in ends], LATEST_TIMESTAMP)
         self._report_losses({key: end for key, end in ends.items() if key in copies and end < copies[key].end_offset})
-        began_s = monotonic()
+        last_s, before_s = self._copy_s, self._copying_s
         self._copy(ends)
-        copy_s, last_s = monotonic() - began_s, self._copy_s
-        self._copy_s = copy_s
-        if self._has_missed or LONG_COPY_S < copy_s < last_s / 2:
-            raise CatchingUpError("records keep being deleted or compacted before they are read")
+        self._copy_s = self._copying_s - before_s
+        if LONG_COPY_S < self._copy_s < last_s / 2:
+            raise CatchingUpError("the copy is still catching up")
         cut = self._find_cut()
         self._follow_topics({})
         self._copy(cut.ends | {key: end for key, end in self._decisions.offsets.items() if key in copies})
         leaders.refresh()
-        if self._has_missed:
-            raise CatchingUpError("records keep being deleted or compacted before they are read")
         return cut
 
     def _refresh(self) -> None:
@@ -236,33 +236,45 @@ class Cluster:
         self._tending.send_again(copies.values(), compacted)
 
     def _copy(self, ends: Mapping[Key, int]) -> None:
-        copies, order = self._copies, self._order
+        """Raises CatchingUpError if the source has removed records meanwhile, which later ones may have replaced."""
+        copies, began_s = self._copies, monotonic()
         ranges = {key: range(copies[key].end_offset, end) for key, end in ends.items() if key in copies}
-        cleared = set[Key]()
-        for piece in read_ranges(self._leaders, ranges):
-            copy = copies[piece.key]
-            if not piece.batches or piece.key in cleared:
-                self._has_missed = True
-                continue
-            if copy.segments and piece.batches[0].base_offset < copy.end_offset:
-                self._report_losses({piece.key: piece.batches[0].base_offset})
-                cleared.add(piece.key)
-                self._has_missed |= self._accepts_losses
-                continue
-            paused_ms = abs(order.now_ms - copy.read_ms) if copy.segments else -1
-            self._new_bytes += sum(map(len, piece.batches))
-            if copy.add(piece, order.packer, order.now_ms):
-                self._has_missed = True
-                if (
-                    paused_ms >= int(self._definitions.applied[piece.key[0]].get("delete.retention.ms", 0))
-                    and paused_ms
-                ):
-                    copy.clear(copy.start_offset, order.now_ms)  # It may have missed a tombstone.
-                    cleared.add(piece.key)
-            if not order.has_complete_point and monotonic() - self._began_s > SAVE_S:
-                raise UnfinishedError
-        for key in filter(self._leaders.is_served, ranges):
-            copies[key].read_ms = order.now_ms
+        missed, restarted = set[Key](), set[Key]()
+        try:
+            for piece in read_ranges(self._leaders, ranges):
+                copy = copies[key := piece.key]
+                if not piece.batches or key in restarted:
+                    missed.add(key)
+                elif copy.segments and piece.batches[0].base_offset < copy.end_offset:
+                    self._report_losses({key: piece.batches[0].base_offset})
+                    restarted.add(key)
+                elif self._add(copy, piece):
+                    missed.add(key)
+                    restarted.update(() if copy.segments else [key])
+                if not self._order.has_complete_point and monotonic() - self._began_s > SAVE_S:
+                    self._note_read(ranges)
+                    raise UnfinishedError
+        finally:
+            self._copying_s += monotonic() - began_s
+        self._note_read(ranges)
+        self._misses.update(missed := {key for key in missed | restarted if self._leaders.is_served(key)})
+        self._leaders.fail({key: OUTRUN for key in missed if self._misses[key] >= MAX_MISSES}, is_final=True)
+        if any(map(self._leaders.is_served, missed)):
+            raise CatchingUpError(OUTRUN)
+
+    def _add(self, copy: PartitionCopy, piece: Piece) -> bool:
+        """True if the piece has gaps. After a long pause these may hide a tombstone, so the copy is then emptied."""
+        order = self._order
+        paused_ms = abs(order.now_ms - copy.read_ms) if copy.segments else 0
+        self._new_bytes += sum(map(len, piece.batches))
+        has_gaps = copy.add(piece, order.packer, order.now_ms)
+        if has_gaps and paused_ms > int(self._definitions.applied[copy.key[0]].get("delete.retention.ms", 0)):
+            copy.clear(copy.start_offset, order.now_ms)
+        return has_gaps
+
+    def _note_read(self, keys: Iterable[Key]) -> None:
+        for key in filter(self._leaders.is_served, keys):
+            self._copies[key].read_ms = self._order.now_ms
 
     def _find_cut(self) -> Cut:
         """Without a cut for long, the records are saved all the same, in an incomplete point."""

@@ -1,5 +1,6 @@
 """Sends bytes of the copies again, to merge small extents, drop deleted records and replace lost packs."""
 
+import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import accumulate
 from typing import NamedTuple
@@ -46,7 +47,9 @@ class Tending:
 
     def __init__(self, leaders: Leaders, store: ObjectStore, order: Order, budget_bytes: int) -> None:
         self._leaders, self._store, self._order = leaders, store, order
-        self._budget = max(budget_bytes, LEAST_BUDGET_BYTES)
+        self._budget = self._successors_budget = (
+            math.inf if order.is_single_run else max(budget_bytes, LEAST_BUDGET_BYTES)
+        )
         self._unwanted_packs = {*order.partly_used_packs, *order.lost_packs}
 
     def _is_old(self, copy: PartitionCopy) -> bool:
@@ -61,13 +64,13 @@ class Tending:
     def advance_successors(self, copies: Mapping[Key, PartitionCopy]) -> None:
         successors = {key: each.successor for key, each in copies.items() if each.successor is not None}
         ranges = {key: range(each.end_offset, copies[key].end_offset) for key, each in successors.items()}
-        for piece in read_ranges(self._leaders, ranges) if self._budget > 0 else ():
+        for piece in read_ranges(self._leaders, ranges) if self._successors_budget > 0 else ():
             if not piece.batches:  # The next round moves the start, and a later point begins again.
                 copies[piece.key].successor = None
                 continue
             successors[piece.key].add(piece, self._order.packer, self._order.now_ms)
-            self._budget -= sum(map(len, piece.batches))
-            if self._budget <= 0:
+            self._successors_budget -= sum(map(len, piece.batches))
+            if self._successors_budget <= 0:
                 break
         for key, successor in successors.items():
             if copies[key].successor is successor and successor.end_offset >= copies[key].end_offset:
@@ -135,8 +138,11 @@ class Tending:
             fetched[piece.key] += [piece.content] if piece.batches else []
         for key, job in jobs.items():
             joined = b"".join(fetched.pop(key))
-            if (content := joined if _matches(joined, job.extents) else self._read_stored(job.extents)) is not None:
-                self._replace(job, self._order.packer.add(content)._replace(next_offset=job.extents[-1].next_offset))
+            is_in_source = _matches(joined, job.extents)
+            if (content := joined if is_in_source else self._read_stored(job.extents)) is not None:
+                # Deleted records get a pack of their own, which then leaves the store together with them.
+                extent = self._order.packer.add(content, is_alone=not is_in_source)
+                self._replace(job, extent._replace(next_offset=job.extents[-1].next_offset))
             elif self._leaders.is_served(key):
                 job.copy.clear(job.copy.start_offset, self._order.now_ms)
 

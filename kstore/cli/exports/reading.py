@@ -117,7 +117,7 @@ def require_all_topics_visible(survey: Survey, saved_acls: Iterable[SavedAcl]) -
     if hidden := hidden_topics(survey, probes):
         names = some_of(sorted(probes[each] for each in hidden))
         raise DeniedError(
-            f"this user may not describe {names}, so the export could lack topics; run it as a super user"
+            f"this user may not describe {names}, so topics could be left out; let it, or use a super user"
         )
 
 

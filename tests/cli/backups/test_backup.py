@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from itertools import product
 
 import pytest
 
@@ -13,6 +14,7 @@ from tests.cli.exports.sites import WITH_ACLS, numbered, saved
 from tests.cli.exports.test_kafka import SHARE_STATE, populate
 from tests.embedded.logs import flip
 from tests.fix_tiered import NEVER_ROLLS_BY_AGE, TIERED
+from tests.judge import tiered_kafka
 from tests.judge.home import KAFKA_4
 from tests.judge.java import wait_until
 
@@ -76,6 +78,24 @@ def test_kafka_moves_to_kstore(scene, start_kafka, site_at):
     check_everything(scene, site_at(start_kafka(KAFKA_4, overrides=SMALL | SHARE_STATE).bootstrap))
 
 
+@pytest.mark.kafka
+@pytest.mark.slow
+def test_archived_records_of_kafka_are_fetched(scene, start_kafka, site_at, tmp_path):
+    kafka = start_kafka(tiered_kafka.VERSION, overrides=tiered_kafka.kafka_settings(tmp_path / "archive"))
+    (old := site_at(kafka.bootstrap)).create(
+        "t", 2, remote_storage_enable="true", segment_bytes=1 << 20, local_retention_bytes=1, retention_ms=-1
+    )
+    records = [(1000 + number, None, bytes(600_000), []) for number in range(4)]
+    for partition, record in product(range(2), records):
+        old.write("t", [record], partition)
+    first_segments = [kafka.partition_directory("t", each) / f"{0:020}.log" for each in range(2)]
+    wait_until(lambda: not any(each.exists() for each in first_segments), timeout=120, what="the release")
+    scene.back_up(old)
+    new = scene.restore()
+    assert (new.topics, new.read("t"), new.read("t", 1)) == ({"t": 2}, records, records)
+    assert "remote.storage.enable" not in new.settings("t")
+
+
 def test_later_runs_send_only_what_is_new_and_follow_the_topics(scene, old):
     for name in ("kept", "deleted", "recreated"):
         old.create(name, 1 if name == "kept" else 2)
@@ -137,6 +157,7 @@ def test_deleted_and_compacted_values_leave_the_store(scene, served, clock):
 
 def test_compacted_copy_does_not_outgrow_its_source(scene, served, monkeypatch):
     monkeypatch.setattr(tending, "SMALL_COPY_BYTES", 0)
+    monkeypatch.setattr(tending, "LEAST_BUDGET_BYTES", 0)  # A single run leaves nothing for later.
     (old := served()).broker.create("table", cleanup_policy="compact", segment_bytes=1000)
     table = old.broker.log("table")
     for _ in range(6):
@@ -228,6 +249,34 @@ def test_lost_tail_is_reported_until_it_is_accepted(scene, served, tmp_path):
     assert (new.read("t"), new.read("other")) == (numbered(6), numbered(2))
     scene.back_up(old, "--accept-loss")
     assert scene.restore().read("t") == old.read("t")
+
+
+def test_leader_of_an_earlier_epoch_with_a_longer_log_is_a_loss(scene, old, monkeypatch):
+    def answer_for_earlier_epoch(self, keys, results, *arguments):
+        for each in results.values():
+            if hasattr(each, "end_offset"):
+                each.leader_epoch -= 1
+        return answers(self, keys, results, *arguments)
+
+    old.create("t")
+    old.write("t", numbered(3))
+    scene.back_up(old)
+    answers = leaders.Leaders._answers
+    monkeypatch.setattr(leaders.Leaders, "_answers", answer_for_earlier_epoch)
+    assert "the source has lost records" in scene.back_up(old, status=1).err
+
+
+def test_partition_whose_records_keep_expiring_first_does_not_stop_the_others(scene, old, monkeypatch):
+    def fetch_too_late(self, offsets, max_bytes):
+        return fetch(self, offsets, max_bytes) | {key: None for key in offsets if key[0] == "fast"}
+
+    for name in ("fast", "t"):
+        old.create(name)
+        old.write(name, numbered(3))
+    fetch = leaders.Leaders.fetch
+    monkeypatch.setattr(leaders.Leaders, "fetch", fetch_too_late)
+    assert "fast-0 is behind (records keep being deleted" in scene.back_up(old, status=1).err
+    assert scene.restore("--topic", "t").read("t") == numbered(3)
 
 
 def test_partition_without_a_leader_does_not_stop_the_others(scene, start, monkeypatch):

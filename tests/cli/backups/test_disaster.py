@@ -22,7 +22,8 @@ from tests.judge.secured_listeners import Pki
 from tests.marks import amount
 from tests.zk.zk_brokers import QUICK, STILL, kafka_member, kstore_member
 
-pytestmark = [pytest.mark.kafka, pytest.mark.minio, pytest.mark.timeout(amount(350, long=3600))]
+pytestmark = [pytest.mark.kafka, pytest.mark.minio]
+SLOW = [pytest.mark.slow, pytest.mark.timeout(3600)]
 
 WAIT_S = 120
 USERS = {name: f'{PLAIN_MODULE} required username="{name}" password="secret"' for name in ("admin", "backup")}
@@ -112,14 +113,15 @@ def finish_on(directory):
 
 
 @pytest.mark.parametrize(
-    "kind",
+    ("kind", "most_points"),
     [
-        pytest.param("secured kstore", marks=pytest.mark.extended),
-        pytest.param("kafka-3", marks=pytest.mark.slow),
-        pytest.param("kafka-4", marks=pytest.mark.slow),
+        pytest.param("secured kstore", 12, marks=[pytest.mark.extended, pytest.mark.timeout(350)]),
+        pytest.param("secured kstore", None, marks=SLOW),
+        pytest.param("kafka-3", None, marks=SLOW),
+        pytest.param("kafka-4", None, marks=SLOW),
     ],
 )
-def test_application_finishes_on_each_point(kstore, tmp_path, monkeypatch, kind):
+def test_application_finishes_on_each_point(kstore, tmp_path, monkeypatch, kind, most_points):
     chance = random.Random(amount(0, long=random.randrange(1000)))
     with ExitStack() as stack:
         store = stack.enter_context(Minio(tmp_path / "store"))
@@ -180,7 +182,7 @@ def test_application_finishes_on_each_point(kstore, tmp_path, monkeypatch, kind)
         complete = [each for each in history.sequences() if not history.read_header(each).incomplete_points]
         assert len(complete) >= 2 * len(faults)
         counts = []
-        for sequence in complete:
+        for sequence in sorted(chance.sample(complete, min(most_points or len(complete), len(complete)))):
             library.restore(history.address, tmp_path / "restored", point=sequence)
             counts.append(finish_on(tmp_path / "restored"))
         assert counts == sorted(counts)

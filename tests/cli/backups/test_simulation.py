@@ -32,6 +32,7 @@ def without_clocks(monkeypatch):
     now_s = iter(range(10**9))
     monkeypatch.setattr(cut, "monotonic", lambda: next(now_s) / 4)
     monkeypatch.setattr(source, "monotonic", lambda: 1)
+    monkeypatch.setattr(source, "MAX_MISSES", 1000)
     for module in (cut, source):
         monkeypatch.setattr(module, "sleep", lambda _: None)
 
@@ -43,6 +44,7 @@ def new_cluster(world, packs):
         is_compacted=lambda _: False,
         metadata_log=lambda _: b"",
         omissions=(),
+        expire=lambda: None,
     )
     return source.Cluster(SimulatedLeaders(world), definitions, packs, accepts_losses=False)
 
@@ -94,7 +96,7 @@ def run(seed):
         if chance.random() < 0.3:
             cluster = new_cluster(world, packs)
         packer, acknowledged = Packer(packs, sequence, 1, {}, lambda _: None), len(world.committed)
-        state = cluster.capture(Order("", state, True, 1, True, 1, packer, (), (), lambda _: None)).state
+        state = cluster.capture(Order("", state, True, 1, True, 1, packer, (), (), False, lambda _: None)).state
         packer.finish()
         assert not state.lagging
         points.append((restored(state, packs), acknowledged))

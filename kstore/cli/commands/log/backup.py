@@ -2,6 +2,7 @@
 
 import argparse
 import os
+import sys
 import time
 
 from kstore.cli.backups.showing import running, show_result, working
@@ -81,9 +82,9 @@ def show_points(options: argparse.Namespace) -> None:
         print_table(COLUMNS, rows, as_json=options.json)
         header, state = history.read_state(sequences[-1])
         current_ms = check_newest(history, header, state)
+    for omission in omissions_of(state):
+        print(f"not in the backup: {one_line(omission)}", file=sys.stderr if options.json else sys.stdout)
     if not options.json:
-        for omission in omissions_of(state):
-            print(f"not in the backup: {one_line(omission)}")
         print(f"{count_text(len(sequences), 'point')}; current as of {timestamp_text(current_ms)}")
     if options.max_age and abs(age_s := time.time() - current_ms / 1000) > options.max_age:
         if age_s < 0:

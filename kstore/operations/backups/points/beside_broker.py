@@ -127,6 +127,13 @@ class Follower:
         if isinstance(error, OtherSourceError) and error.is_copy:
             report_replacement(self._task)
             raise SystemExit
+        if isinstance(error, InUseError):
+            # This may be a clone of the disk, which must not wait for a restart of its original.
+            text = f"{error}, which has the same data. This broker has no backup until its next start"
+            logger.error("%s", text)
+            report(Event.FAILED, text)
+            self._stop.wait()
+            raise SystemExit
         event = Event.CURRENT if error is None else Event.OUTAGE if isinstance(error, OUTAGES) else Event.FAILED
         report(event, error or "", monotonic() - began_s)
 

@@ -127,6 +127,8 @@ class Current(NamedTuple):
     holder: str = ""
     # It differs in each write.
     beat: int = 0
+    # The longest time between two writes of the holder.
+    beat_ms: int = 0
     # The last pack that an audit has read, and the time of that audit.
     audited_pack: str = ""
     audited_ms: int = 0
@@ -145,6 +147,8 @@ class State(NamedTuple):
     lagging: Mapping[str, str] = {}
     # What the source has, but could not give to the backup, such as passwords.
     omissions: tuple[str, ...] = ()
+    # The missing or damaged packs that could not be replaced yet.
+    lost_packs: tuple[str, ...] = ()
 
     @property
     def size(self) -> int:
@@ -190,7 +194,9 @@ def encode_point(header: Header, old: State | None, new: State) -> bytes:
     body = {"logs": _changes(before.logs, new.logs), "files": files, "packs": _changes(before.packs, new.packs)}
     common = {} if old else {"source": new.source, "keep_ms": new.keep_ms, "chains": new.chains}
     remarks = {
-        name: value for name in ("lagging", "omissions") if (value := getattr(new, name)) != getattr(before, name)
+        name: value
+        for name in ("lagging", "omissions", "lost_packs")
+        if (value := getattr(new, name)) != getattr(before, name)
     }
     packed = zlib.compress(json.dumps(common | body | remarks, separators=(",", ":")).encode(), 3)
     line = f"kstore-point {VERSION} {' '.join(map(str, header._replace(body_crc=zlib.crc32(packed))))}".encode()
@@ -234,9 +240,8 @@ def apply_point(state: State | None, content: bytes) -> State:
     _update(state.logs, {name: each and _parse_log(each) for name, each in body["logs"].items()})
     files = state.files
     _update(files, {name: each and _parse_file(files.get(name), *each) for name, each in body["files"].items()})
-    return state._replace(
-        lagging=body.get("lagging", state.lagging), omissions=tuple(body.get("omissions", state.omissions))
-    )
+    remarks: dict[str, Any] = {name: tuple(body[name]) for name in ("omissions", "lost_packs") if name in body}
+    return state._replace(lagging=body.get("lagging", state.lagging), **remarks)
 
 
 def _update[Value](table: dict[str, Value], changes: Mapping[str, Value | None]) -> None:

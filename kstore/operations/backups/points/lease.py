@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from time import monotonic, sleep
 
-from kstore.client.stores.store import SwapConflictError
+from kstore.client.stores.store import StoreError, SwapConflictError
 from kstore.errors import BackupError, KstoreError
-from kstore.operations.backups.points.continuity import NEW_PREFIX, original_of
+from kstore.operations.backups.points.continuity import AFTER_RESTORE, NEW_PREFIX, original_of
 from kstore.operations.backups.points.history import History
 from kstore.operations.backups.points.layout import Current
 
@@ -30,7 +30,7 @@ class OtherSourceError(BackupError):
 
     def __init__(self, address: str, owner: str, identity: str) -> None:
         super().__init__(f"{address} is the backup of {owner}, not of {identity}. {NEW_PREFIX}")
-        self.is_copy = original_of(owner) == original_of(identity)
+        self.is_copy = original_of(owner) == original_of(identity) and AFTER_RESTORE in f"{owner} {identity}"
 
 
 class InUseError(BackupError):
@@ -52,8 +52,9 @@ class Lease:
 
     def read(self) -> Current:
         with self._lock:
-            self._own = None
             self.current, self._version = self._history.read_current_with_version()
+            if self._own != (self.current.source, self.current.holder):
+                self._own = None
             return self.current
 
     def watch(self, sequence: int) -> None:
@@ -64,6 +65,13 @@ class Lease:
                 return
             sleep(WATCH_PAUSE_S)
         raise self._in_use()
+
+    def refuse_slow_holder(self, newest_ms: int, now_ms: int) -> None:
+        """A watch cannot see a backup with a long interval, so only the clock shows whether that one is overdue."""
+        current = self.current
+        left_ms = max(newest_ms, current.time_ms) + 2 * current.beat_ms - now_ms
+        if current.holder and current.beat_ms > 1000 * BEAT_S and 0 < left_ms <= 3 * current.beat_ms:
+            raise InUseError(f"{self._in_use()}, unless that adds no point for another {left_ms // 1000 + 1} s")
 
     def _in_use(self) -> InUseError:
         holder = self._history.read_current().holder
@@ -120,14 +128,16 @@ class Lease:
 
     def _swap(self, source: str, holder: str) -> None:
         began_s = monotonic()
-        current = self.current._replace(source=source, holder=holder, beat=random.getrandbits(48))
+        current = self.current._replace(
+            source=source, holder=holder, beat=random.getrandbits(48), beat_ms=round(1000 * self._beat_s)
+        )
         self._version, self._written_s = self._history.swap_current(current, self._version), began_s
 
     def release(self) -> None:
         """A backup of the same source in another place then need not wait."""
         with self._lock:
             if self._own is not None:
-                with suppress(SwapConflictError):
+                with suppress(StoreError):
                     self._swap(self._own[0], "")
                 self._own = None
 
@@ -137,7 +147,7 @@ class Lease:
         self._beat_s, has_ended = max(BEAT_S, every_s + BEAT_S - 5), threading.Event()
 
         def beat() -> None:
-            while not has_ended.wait(max(self._written_s + self._beat_s - monotonic(), WATCH_PAUSE_S)):
+            while not has_ended.wait(max(self._written_s + self._beat_s - monotonic(), 4 * WATCH_PAUSE_S)):
                 if monotonic() - self._written_s >= self._beat_s:
                     with suppress(KstoreError):
                         self.write()

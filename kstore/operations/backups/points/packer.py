@@ -42,9 +42,9 @@ class Packer:
         self._uploads: deque[tuple[str, Call[None]]] = deque()
         self.sent_bytes = 0
 
-    def add(self, data: bytes, *, is_sealed: bool = False) -> Extent:
+    def add(self, data: bytes, *, is_sealed: bool = False, is_alone: bool = False) -> Extent:
         """Bytes of sealed segments stay longer than others, so they do not share a pack with them."""
-        if len(data) >= LARGE_BYTES:
+        if is_alone or len(data) >= LARGE_BYTES:
             self._send(name := pack_name(self._sequence, sha256(data).hexdigest()[:32]), data)
             return Extent(name, 0, len(data), crc32(data))
         if is_sealed not in self._open:

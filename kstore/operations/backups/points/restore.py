@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kstore._native.batches.builder import BatchBuilder
+from kstore._native.system_clock import SystemClock
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.metadata_log.metadata_load import read_image
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
@@ -90,6 +91,8 @@ def restore(
             raise BackupError(f"{history.address} has the points {sequences[0]} to {sequences[-1]}, but not {point}")
         with destination.locked():
             if take_over:
+                newest = history.read_header(sequences[-1])
+                lease.refuse_slow_holder(newest.time_ms if newest else 0, SystemClock().now_ms())
                 lease.watch(sequences[-1])
             try:
                 chosen = point or (sequences[-1] if at_ms is None else point_at(history, sequences, at_ms))

@@ -78,6 +78,8 @@ class Order(NamedTuple):
     # ones, which are missing or damaged.
     partly_used_packs: Collection[str]
     lost_packs: Collection[str]
+    # True if this process makes no later point, so that no work can wait for one.
+    is_single_run: bool
     # Takes the number of bytes that are to be sent, for the progress.
     expect: Callable[[int], None]
 
@@ -113,7 +115,9 @@ class Run:
         self._on_progress = on_progress
         self._now_ms = SystemClock().now_ms
         self._rarely = RateLimitedLogger(logger, seconds=60)
-        self._lease, self._keeps_running = Lease(history), False
+        self._lease = Lease(history)
+        # `follow` sets both, and clears the second one for its last point.
+        self._is_following = self._keeps_running = False
         # The newest point. None if it has to be read from the store.
         self._state: State | None = None
         self._checked_s = self._audited_s = self._removal_due_s = -math.inf
@@ -138,7 +142,7 @@ class Run:
 
         Without `report`, any error before the first point but an outage ends it, because a mistake is likely.
         """
-        self._keeps_running = True
+        self._is_following = self._keeps_running = True
         with self._lease.beating(every_s):
             try:
                 self._repeat(every_s, stop, report)
@@ -171,6 +175,8 @@ class Run:
                     self._rarely = RateLimitedLogger(logger, seconds=60)
                 failed_s = None
             except (KstoreError, OSError) as error:
+                if isinstance(error, NotContinuedError):  # An old copy must not keep the backup from its original.
+                    self._lease.release()
                 is_final = isinstance(error, NotContinuedError | OtherSourceError)
                 if report is None and (is_final or not (self._has_worked or isinstance(error, OUTAGES))):
                     raise
@@ -331,7 +337,8 @@ class Run:
             partly_used_packs={
                 name for name, at in self._partly_used.items() if abs(now_ms - at) >= PACK_PART * keep_ms
             },
-            lost_packs=self._lost_packs & old.packs.keys(),
+            lost_packs=(lost := old.packs.keys() & {*self._lost_packs.copy(), *old.lost_packs}),
+            is_single_run=not self._is_following,
             expect=lambda size: setattr(self, "_expected_bytes", size),
         )
         try:
@@ -342,9 +349,10 @@ class Run:
                 packer.remove_shared_packs()
             raise
         new = captured.state._replace(source=identity)
-        if new.files != old.files or packer.packs:
+        if new.files != old.files or packer.packs or lost:
             packs, used = old.packs | packer.packs, used_bytes(new.files.values())
             new = new._replace(packs={name: packs[name] for name in (*used, *captured.prepared_packs)})
+            new = new._replace(lost_packs=tuple(sorted(lost & used.keys())))
             self._commit(old, new, now_ms, packer.sent_bytes)
             self._note_partly_used(new, used)
         else:

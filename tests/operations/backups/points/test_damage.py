@@ -7,7 +7,7 @@ import pytest
 from confluent_kafka import Producer
 
 import kstore
-from kstore.operations.backups.points import audit, packer
+from kstore.operations.backups.points import audit, packer, running
 from tests.embedded.logs import fill, first_segment, flip, open_log, wait_for
 from tests.operations.backups.points.scene import HOUR_MS
 
@@ -117,15 +117,17 @@ def test_audits_read_all_packs_in_turn_and_replace_damaged_ones(scene, log, monk
     assert scene.records() == list(log)
 
 
-def test_damage_in_both_places_makes_the_point_incomplete(scene, store):
+def test_damage_in_both_places_makes_the_point_incomplete(scene, store, monkeypatch):
     for value in (b"x" * 1000, bytes(5000)):
         store.log("other").append(value)
     scene.back_up()
     (pack,) = scene.objects("data")
     flip(pack, pack.read_bytes().index(b"xxxx"))
     flip(first_segment(store.log("other")), 500)
-    with pytest.raises(kstore.BackupError, match="both in the source and in the store"):
-        scene.back_up()
+    for _ in range(2):
+        with pytest.raises(kstore.BackupError, match="both in the source and in the store"):
+            scene.back_up()
+        monkeypatch.setattr(running, "packs_to_read", lambda *_: [])  # The next audits read other packs.
 
 
 @pytest.mark.parametrize(("fault", "lost"), [("a value", [4]), ("an offset", [3, 4, 5]), ("the pack", [3, 4, 5])])

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 import pytest
 
 import kstore
+from kstore.client.stores.store import NoResponseError
 from kstore.operations.backups.points import lease, restore
 from kstore.operations.backups.points.lease import InUseError, OtherSourceError
 from tests.embedded.logs import fill, open_log, wait_for
@@ -60,6 +61,33 @@ def test_no_copy_takes_the_backup_of_an_idle_source(scene, log, tmp_path, monkey
             scene.back_up(shutil.copytree(scene.source, tmp_path / "copy"))
     monkeypatch.setattr(lease, "WATCH_S", 60)
     scene.back_up(tmp_path / "copy")
+
+
+def test_backup_with_a_long_interval_counts_as_running_until_it_is_overdue(scene, log, monkeypatch):
+    monkeypatch.setattr(restore, "SystemClock", lambda: scene.clock)
+    scene.back_up()
+    held = lease.Lease(scene.history)
+    with held.beating(600):
+        held.acquire(source := held.read().source, "here", source, 1, keeps_running=True)
+    with pytest.raises(InUseError, match=r"no point for another 120\d s"):
+        scene.restore(take_over=True)
+    scene.clock.advance(hours=1)
+    scene.restore(take_over=True)
+
+
+def test_lease_outlasts_a_failed_read(scene, log, monkeypatch):
+    def fail():
+        raise NoResponseError("the store is down")
+
+    scene.back_up()
+    held = lease.Lease(history := scene.history)
+    held.acquire(source := held.read().source, "here", source, 1, keeps_running=True)
+    with monkeypatch.context() as patch, pytest.raises(NoResponseError):  # noqa: PT012
+        patch.setattr(history, "read_current_with_version", fail)
+        held.read()
+    before = history.read_current()
+    held.write()
+    assert history.read_current().beat != before.beat
 
 
 def test_source_that_returns_during_a_restore_keeps_its_backup(scene, log, monkeypatch):
