@@ -110,7 +110,7 @@ def main(short: bool = False, rounds: int = 3, gigabytes: float = 5) -> bool:
             say(f"seconds of the bare copy and ours: {copies[-1]}; of download, disk and restore: {restores[-1]}")
             if number + 1 < rounds:
                 shutil.rmtree(minio.directory / "data" / history.address.split("/")[2])
-        producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True})
+        producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True, "log_level": 0})
         words, load = ["cluster", "backup", history.address], partial(produce, producer, SHORT_LIVE_S, RECORDS_PER_S)
         produce(producer, 5, RECORDS_PER_S)
         say(f"120 partitions: {(live := medians(watch_backup(words, history, relay, load) for _ in range(rounds)))}")

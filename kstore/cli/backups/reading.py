@@ -22,9 +22,9 @@ class Piece(NamedTuple):
     batches: list[RecordBatch]
 
     @property
-    def content(self) -> bytes:
+    def content(self) -> memoryview:
         first, last = self.batches[0], self.batches[-1]
-        return bytes(memoryview(first.buffer)[first.position : last.position + last.size_in_bytes])
+        return memoryview(first.buffer)[first.position : last.position + last.size_in_bytes]
 
 
 def read_ranges(leaders: Leaders, ranges: Mapping[Key, range], response_bytes: int = RESPONSE_BYTES) -> Iterator[Piece]:

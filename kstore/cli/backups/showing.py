@@ -5,6 +5,7 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from kstore._native.system import calls
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, print_json
 from kstore.cli.terminal.progress import Progress
@@ -17,6 +18,7 @@ from kstore.operations.backups.building import BackupResult, OnProgress
 @contextmanager
 def working(title: str, place: str, *, is_shown: bool) -> Iterator[OnProgress]:
     """Shows the progress, and turns errors into one line."""
+    calls.share_freed_memory()  # Each pack is sent or read by another thread.
     progress = Progress(title, 0, enabled=is_shown, has_bar=True)
 
     def show(done: int, total: int) -> None:

@@ -17,14 +17,13 @@ from kstore.client.stores.store import ObjectStore
 from kstore.operations.backups.points.layout import DATA, Extent, File
 from kstore.operations.backups.points.packer import MAX_EXTENT_BYTES
 from kstore.operations.backups.points.running import PACK_PART, Order
-from kstore.operations.backups.points.tidying import merges
+from kstore.operations.backups.points.tidying import Limits, merges
 
-# Thousands of partitions may be busy, and each of their extents costs time in each point.
-MAX_SMALL_EXTENTS = 96
-# A merge waits for this size, so that it causes few requests.
-MERGED_BYTES = 7 << 20
+# Few and large merges cause few requests. But thousands of partitions may be busy, and each extent costs time in each
+# point.
+LIMITS = Limits(large_bytes=1 << 20, run_bytes=7 << 20, run_extents=96)
 # For each point, of the work that can wait.
-LEAST_BUDGET_BYTES = 32 << 20
+LEAST_BUDGET_BYTES = 16 << 20
 # A compacted copy is not renewed for its size while it is this small.
 SMALL_COPY_BYTES = 1 << 20
 
@@ -106,8 +105,8 @@ class Tending:
         has_budget, extents = self._budget > 0, file.extents
         unwanted = self._unwanted_packs if has_budget else self._order.lost_packs
         due = {number for number, each in enumerate(extents) if each.pack in unwanted} if unwanted else set()
-        if has_budget and (is_sealed or len(extents) >= MAX_SMALL_EXTENTS or file.size >= MERGED_BYTES):
-            due.update(*merges(extents, is_sealed=is_sealed, most=MAX_SMALL_EXTENTS, enough_bytes=MERGED_BYTES))
+        if has_budget and (is_sealed or len(extents) >= LIMITS.run_extents or file.size >= LIMITS.run_bytes):
+            due.update(*merges(extents, is_sealed=is_sealed, limits=LIMITS))
         # The packs of this point may not be in the store yet.
         return {number for number in due if extents[number].pack in self._order.old.packs}
 
@@ -133,7 +132,7 @@ class Tending:
     def _run(self, jobs: Mapping[Key, Job]) -> None:
         """Prefers the source, because the extents of a merge lie in as many packs."""
         ranges = {key: range(job.first_offset, job.extents[-1].next_offset) for key, job in jobs.items()}
-        fetched = {key: list[bytes]() for key in jobs}
+        fetched = {key: list[memoryview]() for key in jobs}
         for piece in read_ranges(self._leaders, ranges):
             fetched[piece.key] += [piece.content] if piece.batches else []
         for key, job in jobs.items():

@@ -64,7 +64,7 @@ class DirectoryStore(ObjectStore):
             return os.pread(file.fileno(), size, position) if size > 0 else b""
         return None
 
-    def write(self, key: str, content: bytes) -> None:
+    def write(self, key: str, content: bytes | bytearray) -> None:
         with self._errors("write", key):
             self._create_folder(os.path.dirname(key))
             self._replace(key, content, f".{os.urandom(8).hex()}.tmp")
@@ -130,7 +130,7 @@ class DirectoryStore(ObjectStore):
         fsync_directory(self._path(os.path.dirname(folder)))
         self._durable_folders.add(folder)
 
-    def _replace(self, key: str, content: bytes, suffix: str) -> None:
+    def _replace(self, key: str, content: bytes | bytearray, suffix: str) -> None:
         path = self._path(key)
         try:
             with open(path + suffix, "wb") as file:

@@ -192,7 +192,7 @@ class S3Store(ObjectStore):
 
     # --- writing ---
 
-    def write(self, key: str, content: bytes) -> None:
+    def write(self, key: str, content: bytes | bytearray) -> None:
         self._request("write", key, lambda: self._put(key, content, "overwrite"))
 
     def swap(self, key: str, content: bytes, version: str | None) -> str:
@@ -230,7 +230,7 @@ class S3Store(ObjectStore):
             return self._client.head(key)["e_tag"]
         return None
 
-    def _put(self, key: str, content: bytes, mode: PutMode) -> str:
+    def _put(self, key: str, content: bytes | bytearray, mode: PutMode) -> str:
         timeout = REQUEST_TIMEOUT if len(content) < LARGE_WRITE_BYTES else UPLOAD_TIMEOUT
         form = self._write_forms[timeout]
         while True:

@@ -70,7 +70,7 @@ class ObjectStore(ABC):
         return [self.read_range(key, *each) for each in zip(accumulate(sizes, initial=position), sizes, strict=False)]
 
     @abstractmethod
-    def write(self, key: str, content: bytes) -> None: ...
+    def write(self, key: str, content: bytes | bytearray) -> None: ...
 
     @abstractmethod
     def swap(self, key: str, content: bytes, version: str | None) -> str:

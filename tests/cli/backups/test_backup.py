@@ -194,7 +194,7 @@ def test_tombstone_that_is_removed_during_a_pause_does_not_bring_its_value_back(
 
 @pytest.mark.parametrize("is_in_source", [True, False])
 def test_small_extents_are_merged_from_the_source_or_else_from_the_store(scene, old, monkeypatch, is_in_source):
-    monkeypatch.setattr(tending, "MAX_SMALL_EXTENTS", 4)
+    monkeypatch.setattr(tending, "LIMITS", tending.LIMITS._replace(run_extents=4))
     monkeypatch.setattr(partition_copy, "SEGMENT_BYTES", 3000)
     if not is_in_source:
         monkeypatch.setattr(tending, "read_ranges", lambda *_: ())

@@ -9,6 +9,7 @@ import threading
 from contextlib import suppress
 from time import monotonic
 
+from kstore._native.system import calls
 from kstore.common.times import timestamp_text
 from kstore.common.units import size_text
 from kstore.embedded.process.descriptors import limit_read_files
@@ -144,6 +145,7 @@ def main() -> None:
         signal.signal(number, signal.SIG_IGN)
     configure_logging()
     limit_read_files()
+    calls.share_freed_memory()
     follower = Follower(task := Task(*json.loads(sys.argv[1])))
     threading.Thread(target=follower.listen, daemon=True).start()
     try:

@@ -18,7 +18,7 @@ MAX_EXTENT_BYTES = 8 << 20
 LARGE_BYTES = 4 << 20
 SHARED_PACK_BYTES = 16 << 20
 # The source is read while packs of this size are on their way.
-UPLOADING_BYTES = 24 << 20
+UPLOADING_BYTES = 20 << 20
 
 
 class Packer:
@@ -42,10 +42,10 @@ class Packer:
         self._uploads: deque[tuple[str, Call[None]]] = deque()
         self.sent_bytes = 0
 
-    def add(self, data: bytes, *, is_sealed: bool = False, is_alone: bool = False) -> Extent:
+    def add(self, data: bytes | memoryview, *, is_sealed: bool = False, is_alone: bool = False) -> Extent:
         """Bytes of sealed segments stay longer than others, so they do not share a pack with them."""
         if is_alone or len(data) >= LARGE_BYTES:
-            self._send(name := pack_name(self._sequence, sha256(data).hexdigest()[:32]), data)
+            self._send(name := pack_name(self._sequence, sha256(data).hexdigest()[:32]), bytes(data))
             return Extent(name, 0, len(data), crc32(data))
         if is_sealed not in self._open:
             self._open[is_sealed] = pack_name(self._sequence, os.urandom(8).hex()), bytearray()
@@ -73,9 +73,9 @@ class Packer:
     def _send_shared(self, is_sealed: bool) -> None:
         name, content = self._open.pop(is_sealed)
         self._shared_keys.append(f"{DATA}/{name}")
-        self._send(name, bytes(content))
+        self._send(name, content)
 
-    def _send(self, name: str, content: bytes) -> None:
+    def _send(self, name: str, content: bytes | bytearray) -> None:
         self.packs[name] = Pack(len(content), self._now_ms)
         if self._present.get(name) == len(content):
             self._advance(len(content))
