@@ -1,4 +1,7 @@
-"""Tells the writer of a pipe when its reader has taken the output. Only then may a group commit its records.
+"""Tells a command when its output is delivered. Only then may a group commit its records.
+
+A regular file has to be synced, because a power cut would otherwise keep the commit and lose the records. The reader
+of a pipe has to take the output.
 
 An ordinary reader has taken what is no longer in the pipe. `kstore produce` reads far ahead of its broker, so it also
 sends receipts. They are two locks on the pipe, which end with the process:
@@ -6,20 +9,21 @@ sends receipts. They are two locks on the pipe, which end with the process:
     SENDS_RECEIPTS   held from the start
     ALL_WRITTEN      held while brokers have acknowledged all that was read, and released before the next read
 
-On other systems than Linux, the output counts as taken at once.
+On other systems than Linux, the output in a pipe counts as taken at once.
 """
 
 import errno
 import math
 import os
 import select
+import stat
 import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Protocol
 
-from kstore._native.system import pipe_state
+from kstore._native.system import calls, pipe_state
 
 # The byte that each lock covers.
 SENDS_RECEIPTS, ALL_WRITTEN = 0, 1
@@ -37,6 +41,21 @@ def _pipe_of(stream: Stream) -> int | None:
         if pipe_state.has_state(stream.fileno()):
             return stream.fileno()
     return None
+
+
+def _file_of(stream: Stream) -> int | None:
+    with suppress(OSError, ValueError):
+        if stat.S_ISREG(os.fstat(stream.fileno()).st_mode):
+            return stream.fileno()
+    return None
+
+
+def _sync_name(file: int) -> None:
+    """The shell may have just created the file. Only Linux tells its directory, which may be unreadable."""
+    from kstore.log.storage.checkpoint_file import fsync_directory
+
+    with suppress(OSError):
+        fsync_directory(os.path.dirname(os.readlink(f"/proc/self/fd/{file}")))
 
 
 class Receipts:
@@ -60,13 +79,19 @@ class Receipts:
 
 
 class Output:
-    """The writer's side: standard output, which may be a pipe."""
+    """The writer's side: standard output, which may be a pipe or a regular file."""
 
     def __init__(self) -> None:
         self._pipe = _pipe_of(sys.stdout)
+        self._file = _file_of(sys.stdout)
+        self._is_name_synced = False
         self._expects_receipts = False
         self._has_waited = False
         self._deadline_s = math.inf
+
+    @property
+    def is_file(self) -> bool:
+        return self._file is not None
 
     @property
     def may_deliver_later(self) -> bool:
@@ -74,18 +99,24 @@ class Output:
 
         Before that, `kstore produce` could start, read and fail unnoticed, and would count as an ordinary reader.
         """
-        return self._expects_receipts or self._has_waited
+        return self.is_file or self._expects_receipts or self._has_waited
 
     def notice_reader(self) -> None:
         """Call it before writing, because a reader that fails at its first record takes its locks with it."""
         self._expects_receipts = self._expects_receipts or self._is_locked(SENDS_RECEIPTS)
 
     def deliver(self, is_stopping: Callable[[], bool] = lambda: False) -> bool:
-        """Flushes, and waits until the reader has taken everything. Raises BrokenPipeError if it leaves before.
+        """Flushes, and syncs a file or waits until the reader of a pipe has taken everything.
 
-        False if the command is stopping, and the reader has used up its time.
+        False if the command is stopping, and the reader has used up its time. Raises OSError, such as BrokenPipeError
+        if the reader leaves before.
         """
         sys.stdout.flush()
+        if self._file is not None:
+            calls.sync(self._file)
+            if not self._is_name_synced:
+                _sync_name(self._file)
+                self._is_name_synced = True
         if self._pipe is None:
             return True
         closing = select.poll()
