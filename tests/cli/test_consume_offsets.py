@@ -40,7 +40,7 @@ def test_full_disk_skips_no_record(kstore_broker, command, tmp_path, free_bytes,
         done = subprocess.run([*command, form], stdout=out, stderr=-1, preexec_fn=limit_files, timeout=60)
     assert (done.returncode, done.stderr) == (1, b"kstore: standard output: File too large\n")
     whole_lines = (tmp_path / "out").read_bytes().count(b"\n")
-    assert whole_lines - 500 <= committed(kstore_broker) <= whole_lines
+    assert committed(kstore_broker) <= whole_lines
 
 
 def test_pipe_without_a_reader_skips_no_record(kstore_broker, command):

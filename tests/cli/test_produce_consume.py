@@ -121,15 +121,12 @@ def test_last_records_are_counted_without_markers_and_aborted_records(
         producer.begin_transaction()
         producer.produce(topic, str(number))
         producer.flush(30)
-        if number < 5:
-            (producer.abort_transaction if number == 3 else producer.commit_transaction)(30)
+        (producer.abort_transaction if number in (3, 5) else producer.commit_transaction)(30)
 
     def read(count: int) -> list[str]:
         return kstore("consume", topic, "-e", "--from", -count, "-b", bootstrap).out.split()
 
-    # The last transaction is still open.
     assert [read(1), read(3), read(9)] == [["4"], ["1", "2", "4"], ["0", "1", "2", "4"]]
-    producer.abort_transaction(30)
 
 
 def test_start_offset(kstore: Kstore, bootstrap: str, topic: str, type_in: TypeIn) -> None:
@@ -315,7 +312,7 @@ def test_closed_pipe_ends_consume_without_an_error(kstore: Kstore, bootstrap: st
         ('{"value": "v", "headers": [{"key": "h", "Value": "7"}]}', "'Value' is not a field of a header"),
         ('{"value": "x", "value_base64": "eA=="}', "give value or value_base64, not both"),
         ('{"value_base64": "*"}', "value_base64: "),
-        ('{"headers": ["h"]}', "a header must be an object"),
+        ('{"headers": [7]}', "a header must be an object"),
         ('{"partition": -1}', "partition must be a number from 0 to 2147483647"),
         ('{"timestamp": "now"}', "timestamp must be a number"),
     ],

@@ -62,6 +62,7 @@ def test_progress_has_total_rate_and_time_left():
     ("command", "line"),
     [
         ("produce t -f lines -b {servers}", r"producing: \d+ % of 4 B, .*/s, 0:00 left"),
+        ("consume t -o out.csv -b {servers}", r"saving: \[#+\] 100 % of 2 offsets, .* offsets/s, 0:00 left"),
         ("log verify {data}", r"verifying: 100 % of \d+ B, .*/s, 0:00 left"),
         ("log export {data} -o out.csv", r"exporting: 100 % of 2 offsets, .* offsets/s, 0:00 left"),
     ],

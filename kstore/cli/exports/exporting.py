@@ -3,8 +3,10 @@
 import time
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
+from functools import partial
 
 from kstore._native.batches.record import Record
+from kstore.cli.admin.open_transactions import describe_transactions
 from kstore.cli.clients.survey import Survey
 from kstore.cli.exports import reading, replacing
 from kstore.cli.exports.directory import ExportDirectory
@@ -15,8 +17,9 @@ from kstore.cli.exports.settings import CHOSEN_RETENTION, DEFAULT_REPLICAS, INHE
 from kstore.cli.inspection.groups import SHARE, Group
 from kstore.cli.inspection.moves import read_moves
 from kstore.cli.terminal.errors import CommandError, UsageError
-from kstore.cli.terminal.output import count_text, some_of, warn
+from kstore.cli.terminal.output import count_text, one_line, some_of, warn
 from kstore.cli.terminal.progress import Progress
+from kstore.cli.terminal.transaction_wait import POLL_S, TransactionWait
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.common.times import timestamp_text
 from kstore.log.topic_keys import BROKER_SYNONYMS
@@ -39,8 +42,9 @@ def export_cluster(session: Session, directory: ExportDirectory, with_records: C
         session.client.metadata(list(with_records))  # It names a topic that is missing or hidden.
         with directory.removing_leftovers():
             export = _read_cluster(session)
+            wait = TransactionWait(partial(describe_transactions, session.client))
             for name in sorted(with_records):
-                export.topics[name] = _with_records(session, directory, export, name)
+                export.topics[name] = _with_records(session, directory, export, name, wait)
             if previous:
                 # A retry may have reached a new cluster at this address.
                 replacing.check_ids(directory, previous, session.survey)
@@ -57,7 +61,8 @@ def export_cluster(session: Session, directory: ExportDirectory, with_records: C
         "quota": len(export.quotas),
         "user": len(export.users),
     }
-    print(f"exported {', '.join(count_text(count, noun) for noun, count in counts.items())} to {directory.path}")
+    content = ", ".join(count_text(count, noun) for noun, count in counts.items())
+    print(one_line(f"exported {content} to {directory.path}"))
 
 
 def _warn_of_omissions(previous: Export, export: Export) -> None:
@@ -152,7 +157,9 @@ def _offsets_of(group: Group) -> dict[str, list[Commit]]:
     return offsets
 
 
-def _with_records(session: Session, directory: ExportDirectory, export: Export, name: str) -> SavedTopic:
+def _with_records(
+    session: Session, directory: ExportDirectory, export: Export, name: str, wait: TransactionWait
+) -> SavedTopic:
     if (topic := export.topics.get(name)) is None:
         raise CommandError(f"{name} was created or deleted during the export")
 
@@ -160,11 +167,24 @@ def _with_records(session: Session, directory: ExportDirectory, export: Export, 
     ends: list[int] = []
     odd_headers: set[str] = set()
 
+    def stable_ends(number: int, offset: int) -> Iterator[int]:
+        """The end of each pass. It waits for the transactions that were open when the topic's end was read."""
+        passes, needed = COMPACTED_PASSES if is_compacted else 1, topic.end_offsets[number]
+        while passes or offset < needed:
+            if (end_offset := session.retry(reading.read_stable_end, (name, number))) > offset:
+                yield (offset := end_offset)
+                passes = max(0, passes - (offset >= needed))
+            elif offset >= needed:
+                return
+            else:
+                progress.clear()
+                _check_ids(export, session.retry(lambda survey: Survey(survey.pool, [name])))
+                wait.check({(name, number): range(offset, needed)})
+                time.sleep(POLL_S)
+
     def read() -> Iterator[tuple[int, Record]]:
         for number, offset in enumerate(topic.first_offsets):
-            for _ in range(COMPACTED_PASSES if is_compacted else 1):
-                if (end_offset := session.retry(reading.read_stable_end, (name, number))) <= offset:
-                    break
+            for end_offset in stable_ends(number, offset):
                 for record in reading.read_records(session, (name, number), offset, end_offset):
                     yield number, record
                     if record.headers:
@@ -175,9 +195,6 @@ def _with_records(session: Session, directory: ExportDirectory, export: Export, 
 
     with Progress(f"saving {name}", 0, amount_text="{:,} records".format) as progress:
         records = SavedRecords(*directory.write_records(name, read()), ends)
-    for number, (stable, end) in enumerate(zip(ends, topic.end_offsets, strict=True)):
-        if stable < end:
-            warn(f"{name}-{number} has an open transaction, so its records from offset {stable} on are not saved")
     if odd_headers:
         warn(
             f"{name} has header names with U+FFFD, such as {min(odd_headers)!r}. The export has this character in place"

@@ -133,18 +133,6 @@ def warn(text: str) -> None:
     print(f"kstore: {one_line(text)}", file=sys.stderr)
 
 
-def warn_of_open_transaction(
-    partition: str, hidden: range, transactional_id: str | None, producer_id: int | None
-) -> None:
-    name = (
-        f" {transactional_id!r}" if transactional_id else "" if producer_id is None else f" of producer {producer_id}"
-    )
-    warn(
-        f"{partition}: the open transaction{name} hides {count_text(len(hidden), 'offset')} from {hidden.start} on;"
-        " --uncommitted shows them, and `kstore transactions list` the transactions"
-    )
-
-
 def not_live_text(broker: int, alive: Collection[int]) -> str:
     return f"broker {broker} is not live; live brokers are {', '.join(map(str, sorted(alive)))}"
 

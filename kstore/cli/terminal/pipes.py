@@ -55,7 +55,7 @@ def _sync_name(file: int) -> None:
     from kstore.log.storage.checkpoint_file import fsync_directory
 
     with suppress(OSError):
-        fsync_directory(os.path.dirname(os.readlink(f"/proc/self/fd/{file}")))
+        fsync_directory(os.path.dirname(os.path.realpath(f"/dev/fd/{file}")))
 
 
 class Receipts:

@@ -4,5 +4,5 @@ A key or value that cannot be decoded keeps its bytes and gets a reason. The mod
 need the extra `schemas`.
 
 In dependency order: internal_topics, framing, avro_types, avro, protoc, protobuf, registry, decoder, json_lines,
-json_records, texts, filters, options.
+json_records, texts, filters, options, export_formats.
 """

@@ -52,13 +52,12 @@ def test_only_committed_records_are_saved(old):
     producer = Producer({"bootstrap.servers": old.bootstrap, "transactional.id": "writer"})
     producer.init_transactions(30)
     producer.list_topics("t", 30)
-    for value, end in (("aborted", producer.abort_transaction), ("kept", producer.commit_transaction), ("open", None)):
+    for value, end in (("aborted", producer.abort_transaction), ("kept", producer.commit_transaction)):
         producer.begin_transaction()
         producer.produce("t", value)
         producer.flush(30)
-        if end:
-            end(30)
-    assert "open transaction, so its records from offset 4" in old.run(EXPORT, "--records=t").err
+        end(30)
+    old.run(EXPORT, "--records=t")
     (line,) = saved_files()[saved()["topics"]["t"]["records"]["file"]].splitlines()
     assert b"kept" in line
 

@@ -1,4 +1,4 @@
-"""`kstore consume`: prints the records of topics as text or as JSON."""
+"""`kstore consume`: prints the records of topics as text or as JSON, or saves them as a table."""
 
 import argparse
 import re
@@ -12,6 +12,7 @@ from kstore.cli.terminal.arguments import Commands, add_command, add_json, integ
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.places import BEGINNING, RequestedOffset, parse_offset
 from kstore.cli.values.options import Decoding, add_decoding
+from kstore.common.local_path import local_path
 
 EXAMPLES = """
 kstore consume greetings                           existing and new values
@@ -21,6 +22,7 @@ kstore consume orders --from 2024-05-01T12:00Z -n 100
 kstore consume orders --from -2h --until -1h --grep refund
 kstore consume orders -e --format '%p:%o:%k:%s\\n'
 kstore consume orders --schema-registry http://localhost:8081 --field customer.name=Ann
+kstore consume orders -e -o orders.parquet         a table, for DuckDB, Polars or pandas
 kstore consume orders --group billing              as a member of a group, which commits offsets
 kstore consume jobs --share-group workers          as one of many workers; accepts what it prints
 """
@@ -77,7 +79,12 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument(
         "--uncommitted", action="store_true", help="also show the records of open and aborted transactions"
     )
-    parser.add_argument("-e", "--exit-at-end", action="store_true", help="exit after the last existing record")
+    parser.add_argument(
+        "-e",
+        "--exit-at-end",
+        action="store_true",
+        help="exit after the last existing record; wait for the transactions that are open now",
+    )
     parser.add_argument("-n", "--count", type=integer(1), metavar="N", help="exit after N records")
     parser.add_argument(
         "-p",
@@ -108,6 +115,13 @@ def add_commands(commands: Commands) -> None:
             " %%s value, %%h headers, %%K and %%S sizes, \\n newline"
         ),
     )
+    parser.add_argument(
+        "-o",
+        "--output",
+        type=local_path,
+        metavar="FILE",
+        help="save the existing records of one topic in a .parquet, .csv or .jsonl file, as `kstore log export` does",
+    )
     add_json(parser)
     add_decoding(parser)
     add_connection(parser, uses_librdkafka=True, outlasts_failover=True)
@@ -126,7 +140,13 @@ def run(options: argparse.Namespace) -> int:
     if options.format is not None and (options.json or options.verbose or options.keys):
         raise UsageError("--format cannot be used with --json, --verbose or --keys")
     decoding = Decoding(options)
-    print_record, is_wanted = printer(options, decoding), selector(options, decoding)
+    is_wanted = selector(options, decoding)
+    if options.output is not None:
+        from kstore.cli.commands.consume.saving import save
+
+        save(options, decoding, is_wanted)
+        return 0
+    print_record = printer(options, decoding)
     if options.share_group is not None:
         from kstore.cli.commands.consume.sharing import consume_shared
 

@@ -1,7 +1,7 @@
 """The offsets that `kstore consume --group` commits.
 
 librdkafka commits each offset that is stored, in the background and when the consumer leaves its group. So an offset is
-stored only after the reader of the output has taken the records before it.
+stored only after the records before it are synced to their file, or the reader of the output has taken them.
 """
 
 import shlex
@@ -25,6 +25,19 @@ class Place(NamedTuple):
     leader_epoch: int | None
 
 
+def lost_place_text(group: str, key: Key, offset: int, first_offset: int) -> str:
+    """The message for a committed offset that lies outside of its partition."""
+    topic, number = key
+    reset = f"kstore groups reset-offsets {shlex.quote(group)} --topic {topic}:{number} --to"
+    problem = f"{group} cannot continue at offset {offset} of {topic}-{number}, because"
+    if offset < first_offset:
+        return f"{problem} the records there were deleted; to accept that, run `{reset} beginning --execute`"
+    return (
+        f"{problem} the partition has lost records that the group had read, as after a restore; to read the"
+        f" records since then, run `{reset} TIME --execute` with the time of the loss"
+    )
+
+
 class GroupOffsets:
     def __init__(self, connection: Connection, consumer: Consumer, group: str) -> None:
         self._connection = connection
@@ -35,16 +48,19 @@ class GroupOffsets:
         self._end_offsets: dict[Key, int] = {}
         self._stored: dict[Key, Place] = {}
 
-    def on_assigned(self, partitions: list[TopicPartition]) -> None:
-        """Starts the partitions without a committed offset at their beginning.
+    def on_assigned(self, partitions: list[TopicPartition]) -> dict[Key, int]:
+        """Starts the partitions without a committed offset at their beginning, and returns the offsets of the others.
 
         `auto.offset.reset=earliest` would do that too, but it also skips the records that were deleted before the group
         has read them. A user who sets that key has chosen both.
         """
-        if not partitions or self._connection.own_option("auto.offset.reset") is not None:
-            return
+        if not partitions:
+            return {}
         connection, consumer = self._connection, self._consumer
         found = connection.through_failover(consumer, lambda: consumer.committed(partitions, connection.timeout))
+        committed = {(each.topic, each.partition): each.offset for each in found if each.offset >= 0}
+        if connection.own_option("auto.offset.reset") is not None:
+            return committed
         new = {(each.topic, each.partition) for each in found if each.error is None and each.offset < 0}
         for each in partitions:
             if (each.topic, each.partition) in new:
@@ -53,21 +69,15 @@ class GroupOffsets:
         is_incremental |= (connection.own_option("group.protocol") or "").lower() == "consumer"
         with connection.errors(self._group):
             (consumer.incremental_assign if is_incremental else consumer.assign)(partitions)
+        return committed
 
     def lost_place_text(self, key: Key, offset: int) -> str:
-        (topic, number), connection = key, self._connection
-        asked = connection.kafka.TopicPartition(topic, number)
+        connection = self._connection
+        asked = connection.kafka.TopicPartition(*key)
         start, _ = connection.through_failover(
             self._consumer, lambda: self._consumer.get_watermark_offsets(asked, connection.timeout)
         )
-        reset = f"kstore groups reset-offsets {shlex.quote(self._group)} --topic {topic}:{number} --to"
-        problem = f"{self._group} cannot continue at offset {offset} of {topic}-{number}, because"
-        if offset < start:
-            return f"{problem} the records there were deleted; to accept that, run `{reset} beginning --execute`"
-        return (
-            f"{problem} the partition has lost records that the group had read, as after a restore; to read the"
-            f" records since then, run `{reset} TIME --execute` with the time of the loss"
-        )
+        return lost_place_text(self._group, key, offset, start)
 
     def on_record(self, key: Key, message: Message) -> None:
         self._last_records[key] = message

@@ -1,7 +1,7 @@
 """Finds the offsets that open transactions hide from a consumer with read_committed, and names the transactions."""
 
 import argparse
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from contextlib import closing, suppress
 from copy import copy
 from typing import TYPE_CHECKING
@@ -9,20 +9,20 @@ from typing import TYPE_CHECKING
 from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.offsets import UNCOMMITTED_CONFIG, offsets_at
 from kstore.cli.terminal.errors import CommandError
-from kstore.cli.terminal.output import warn_of_open_transaction
-from kstore.cli.terminal.places import Bounds, Key
-from kstore.model import LATEST_TIMESTAMP, JsonObject
+from kstore.cli.terminal.places import Key
+from kstore.cli.terminal.transaction_wait import Hidden, OpenTransaction
+from kstore.model import LATEST_TIMESTAMP
 
 if TYPE_CHECKING:
     from confluent_kafka import Consumer
 
 
 def find_hidden(connection: Connection, consumer: Consumer, keys: Collection[Key]) -> dict[Key, range]:
-    """The ends are read first, so that a record that arrives meanwhile does not count."""
+    """A range is empty without an open transaction. The ends are read first, so that a later record does not count."""
     with closing(connection.consumer(UNCOMMITTED_CONFIG)) as other:
         ends = offsets_at(connection, other, keys, LATEST_TIMESTAMP)
     stable = offsets_at(connection, consumer, keys, LATEST_TIMESTAMP)
-    return {key: range(stable[key], ends[key]) for key in keys if stable[key] < ends[key]}
+    return {key: range(stable[key], ends[key]) for key in keys}
 
 
 def find_hidden_if_possible(connection: Connection, consumer: Consumer, keys: Collection[Key]) -> dict[Key, range]:
@@ -42,19 +42,17 @@ def find_hidden_if_possible(connection: Connection, consumer: Consumer, keys: Co
     return {}
 
 
-def warn_of_hidden(options: argparse.Namespace, hidden: Mapping[Key, range]) -> None:
-    from kstore.cli.clients.pool import Pool
-    from kstore.cli.clients.survey import Survey
-    from kstore.cli.inspection.transactions import read_open_transactions
+def cached_hidden(connection: Connection, consumer: Consumer, key: Key, stable_offset: int) -> range:
+    """For a consumer that has just read up to the last stable offset. Its fetch has brought the high watermark too."""
+    _, end_offset = consumer.get_watermark_offsets(connection.kafka.TopicPartition(*key), cached=True)
+    return range(stable_offset, end_offset)
 
-    known: dict[Key, JsonObject] = {}
-    # The names are missing with a login that only librdkafka has.
+
+def describe_hidden(options: argparse.Namespace, hidden: Hidden) -> dict[Key, OpenTransaction]:
+    """Empty with a login that only librdkafka has."""
+    from kstore.cli.admin.open_transactions import describe_transactions
+    from kstore.cli.clients.pool import Pool
+
     with suppress(CommandError), Pool.from_options(options) as pool:
-        bounds = {key: Bounds(each.start, each.stop) for key, each in hidden.items()}
-        known = {
-            (row["topic"], row["partition"]): row
-            for row in read_open_transactions(Survey(pool, options.topics), bounds)
-        }
-    for key, offsets in sorted(hidden.items()):
-        row = known.get(key, {})
-        warn_of_open_transaction(f"{key[0]}-{key[1]}", offsets, row.get("transactional_id"), row.get("producer_id"))
+        return describe_transactions(pool, hidden)
+    return {}

@@ -3,6 +3,6 @@
 Only `repair` locks the directory, so a broker may use it during the others. Memory is limited by the size of a batch
 and a chunk, not by the size of a segment.
 
-In dependency order: files, rows, small_files, dump, archives, archive_dump, verify, repair, export_formats, export,
-backup, backup_options, queues, queue_changes, cursors, command.
+In dependency order: files, rows, small_files, dump, archives, archive_dump, verify, repair, stored_transactions,
+export, backup, backup_options, queues, queue_changes, cursors, command.
 """
