@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from kstore.cli.commands.produce import stall_reasons
 from kstore.cli.commands.produce.inputs import read_records
 from kstore.cli.commands.produce.limits import Limits
 from kstore.cli.commands.produce.places import Place, places_text
@@ -20,6 +21,7 @@ from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.progress import Progress
 from kstore.embedded.partitioner import partition_of
 from tests.cli.run import cached_parser
+from tests.cli.troubles import fill_disk, troubled_cluster
 
 PRODUCE = [sys.executable, "-m", "kstore.cli.main", "produce"]
 SMALL = Limits(record_bytes=1000, origin="a test")
@@ -214,7 +216,47 @@ def test_broker_that_takes_nothing_is_given_up(kstore, kstore_broker):
     kstore_broker.faults.error("NOT_ENOUGH_REPLICAS", api="Produce", times=None)
     Path("input").write_text("a\nb\n")
     ran = kstore("produce", "t", "-f", "input", "--timeout", 1, "-b", kstore_broker.bootstrap_servers)
-    assert (ran.status, "timed out" in ran.err, lines_to_repeat(ran.err, 2)) == (1, True, {1, 2})
+    assert (ran.status, "report no problem" in ran.err, lines_to_repeat(ran.err, 2)) == (1, True, {1, 2})
+
+
+def give_up(kstore, bootstrap, monkeypatch, *options):
+    """The warning that comes first, and the error."""
+    monkeypatch.setattr(stall_reasons, "FIRST_QUESTION_S", 0.2)
+    Path("input").write_text("a\n")
+    ran = kstore("produce", "t", "-f", "input", "--timeout", 2, *options, "-b", bootstrap)
+    assert (ran.status, lines_to_repeat(ran.err, 1), "slow link" in ran.err) == (1, {1}, False), ran
+    return next(line for line in ran.err.splitlines() if "the records wait" in line), ran.err.splitlines()[-1]
+
+
+@pytest.mark.extended
+def test_full_disk_is_named_early(kstore, tmp_path, monkeypatch):
+    with troubled_cluster(tmp_path) as cluster:
+        cluster.brokers.create_topic("t")
+        cluster.brokers.faults.error("KAFKA_STORAGE_ERROR", api="Produce", times=None)
+        fill_disk(cluster, monkeypatch)
+        for line in give_up(kstore, cluster.brokers.bootstrap_servers, monkeypatch):
+            assert re.search(r"the disk with .* on broker \d is full", line)
+
+
+@pytest.mark.extended
+def test_missing_replicas_are_named_early(kstore, kstore_cluster, monkeypatch):
+    kstore_cluster.create_topic("t", min_insync_replicas=3)
+    kstore_cluster.faults.stop_broker(absent := kstore_cluster.leader("t", 0) % 3 + 1)
+    for line in give_up(kstore, kstore_cluster.bootstrap_servers, monkeypatch):
+        assert f"too few replicas of t-0 are in sync (min.insync.replicas=3, missing: broker {absent})" in line
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("config", "words"),
+    [
+        ({"default.replication.factor": "2"}, "the topic cannot be created: .*replica"),
+        ({"auto.create.topics.enable": "false"}, "no such topic, and auto.create.topics.enable is false"),
+    ],
+)
+def test_topic_that_is_not_created_is_named_early(kstore, start_broker, monkeypatch, config, words):
+    for line in give_up(kstore, f"127.0.0.1:{start_broker(overrides=config).port}", monkeypatch):
+        assert re.search(words, line)
 
 
 @pytest.mark.parametrize(("is_input_held", "is_stalled"), [(False, True), (True, False)])
@@ -371,7 +413,6 @@ ROW = {"partition": 0, "offset": 0, "timestamp": 1, "key": "k", "value": "v", "h
         ("csv", f"{HEADER},note\n0,0,1,k,v,,,,checked\n", "no field 'note'"),
         ("csv", "partition,offset,key,value\n0,0,k,v\n", "lacks a field"),
         ("csv", f"{HEADER}\n0,first,1,k,v,,,\n", "invalid partition or offset"),
-        ("csv", f"{HEADER.title()}\n0,0,1,k,v,,,\n", "no field 'Partition'"),
         ("csv", f"{HEADER.replace('offset', 'position')}\n0,0,1,k,v,,,\n".replace(",", ";"), "no field 'position'"),
         ("json", json.dumps({"note": 1} | ROW), "no field 'note'"),
         ("json", json.dumps(ROW).replace("value", "body"), "no field 'body'"),
@@ -407,3 +448,50 @@ def test_log_of_requests_is_not_taken_for_an_edited_export():
 def test_ordinary_table_with_a_timestamp_and_a_value_gets_no_warning():
     _, (first,) = read(b"sensor,timestamp,offset,value\na,1,0.5,21\n", "-i csv")
     assert first.record.warnings == ()
+
+
+# --- downloads of other tools ---
+
+TIME = "2025-06-15T15:06:40.000Z"
+CONFLUENT = ROW | {"timestamp": 1750000000000, "timestampType": "CREATE_TIME", "key": "'k", "topic": "t"}
+KAFKA_UI = {"Value": "v", "Offset": 7, "Key": "'k", "Partition": 0, "Headers": {"h": "1"}, "Timestamp": TIME}
+VS_CODE = {name: each for name, each in CONFLUENT.items() if name != "partition"} | {"partition_id": 0, "metadata": {}}
+CONFLUENT_HEADER = "timestamp,timestampType,partition,offset,key,value,headers,exceededFields"
+
+
+@pytest.mark.parametrize("option", ["", "--json"])
+@pytest.mark.parametrize(
+    ("kind", "content"),
+    [
+        ("json", [CONFLUENT | {"headers": [{"key": "h", "stringValue": "1"}], "__confluent_index": 0}]),
+        ("json", [CONFLUENT | {"headers": [{"key": "h", "value": "1"}], "exceededFields": None}]),
+        ("json", [VS_CODE | {"headers": {"h": "1"}, "exceeded_fields": {"key": False, "value": False}}]),
+        ("json", [KAFKA_UI]),
+        ("csv", f"""{CONFLUENT_HEADER}\n1750000000000,CREATE_TIME,0,7,'k,v,"[{{""key"":""h"",""value"":""1""}}]",\n"""),
+        ("csv", f"""{",".join(KAFKA_UI)}\nv,7,'k,0,{{"h":"1"}},{TIME}"""),
+        ("csv", f"""{HEADER.title()}\n0,7,{TIME},''k,v,{{"h":"1"}},,"""),
+    ],
+)
+def test_download_of_another_tool_becomes_records(kind, content, option):
+    text = content if kind == "csv" else json.dumps(content, indent="\t")
+    _, (first,) = read(text.encode(), f"-i {kind} {option}")
+    assert first.record == (b"'k", b"v", [("h", b"1")], 0, 1750000000000, ())
+
+
+def test_kafka_ui_leaves_out_a_null_key_or_value():
+    rows = [{name: each for name, each in KAFKA_UI.items() if name != absent} for absent in ("Key", "Value")]
+    _, records = read(json.dumps(rows).encode(), "-i json")
+    assert [each.record[:2] for each in records] == [(None, b"v"), (b"'k", None)]
+
+
+@pytest.mark.parametrize(
+    ("kind", "content", "words"),
+    [
+        ("json", json.dumps(CONFLUENT | {"exceededFields": {"key": False, "value": True}}), "lacks a part"),
+        ("csv", f"{CONFLUENT_HEADER}\n1,CREATE_TIME,0,7,k,cut,[],value\n", 'exceededFields is "value"'),
+        ("json", json.dumps(CONFLUENT | {"Key": "other"}), "give key or Key, not both"),
+    ],
+)
+def test_incomplete_or_ambiguous_download_is_refused(kind, content, words):
+    with pytest.raises(UsageError, match=words):
+        list(read(content.encode(), f"-i {kind}"))

@@ -4,14 +4,15 @@
      "headers": [{"key": "h", "value": "1"}]}
 
 Bytes that are not UTF-8 are in `key_base64` and `value_base64`, also in headers. null is null. A key or value
-that is other JSON than a string is written as that JSON. The output of `kcat -J` is read too.
+that is other JSON than a string is written as that JSON. The output of `kcat -J` is read too, and so are the
+downloads of Confluent's tools and of Kafka UI.
 """
 
 import binascii
 import json
 from base64 import b64decode
-from collections.abc import Collection, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -27,11 +28,23 @@ BYTES = {"key", "value", "key_base64", "value_base64"}
 ALL_FIELDS = {*FIELDS, *BYTES, *DETAIL_FIELDS, *CHECKSUM_FIELDS}
 LIST_HINT = "; put each record on its own line, without a list, or add --input-format json"
 HEADER_FIELDS = {"key", "value", "value_base64"}
-# The fields of `kcat -J` -> ours.
-KCAT_FIELDS = {"payload": "value", "ts": "timestamp", "tstype": "timestamp_type", "broker": None}
+# These stand for the fields of other tools that mean nothing here, and for those that mark a record as incomplete.
+IGNORED, INCOMPLETE = "(ignored)", "(incomplete)"
+# The fields of kcat and of Confluent's tools, in lower case and without underscores -> ours.
+OTHER_FIELDS = {
+    **{name.replace("_", ""): name for name in ALL_FIELDS},
+    "payload": "value",
+    "ts": "timestamp",
+    "tstype": "timestamp_type",
+    "partitionid": "partition",
+    **dict.fromkeys(("broker", "confluentindex"), IGNORED),
+    **dict.fromkeys(("exceededfields", "keydecodingerror", "valuedecodingerror"), INCOMPLETE),
+}
+# Kafka UI writes these in each row. It leaves out a Key or a Value that is null.
+KAFKA_UI_FIELDS = {"Offset", "Partition", "Headers", "Timestamp"}
 # Besides its value, each row of an export has one name of each of these groups.
-EXPORTED_FIELDS = (("partition",), ("offset",), ("timestamp", "ts"), ("key", "key_base64"))
-VALUE_FIELDS = ("value", "value_base64", "payload")
+EXPORTED_FIELDS = (("partition",), ("offset",), ("timestamp",), ("key", "key_base64"))
+VALUE_FIELDS = ("value", "value_base64")
 # A row with so many of the six parts of an exported record is probably an edited export.
 TYPICAL_PARTS = 4
 # A timestamp in this range is in 1970 as milliseconds, and between 2001 and 2286 as seconds.
@@ -73,11 +86,8 @@ def record_to_send(row: object) -> RecordToSend:
     if not isinstance(row, dict):
         hint = LIST_HINT if isinstance(row, list) else ""
         raise ValueError('a record must be an object such as {"key": "k", "value": "v"}' + hint)
-    if "payload" in row:
-        row = of_kcat(row)
-    for name in row:
-        if name not in ALL_FIELDS:
-            raise ValueError(f"'{name}' is not a field of a record: {', '.join(sorted(FIELDS | BYTES))}")
+    if not row.keys() <= ALL_FIELDS:
+        row = with_own_names(row)
     record = RecordToSend(
         parse_bytes(row, "key"),
         parse_bytes(row, "value"),
@@ -91,27 +101,41 @@ def record_to_send(row: object) -> RecordToSend:
     return record
 
 
-def has_record_fields(names: Collection[str]) -> bool:
-    has_value = any(name in names for name in VALUE_FIELDS)
-    return has_value and all(name in ALL_FIELDS or name in KCAT_FIELDS for name in names)
+@lru_cache(16)
+def own_names(names: tuple[str, ...]) -> dict[str, str | None]:
+    """Our name for each field, or None. Cached, because most rows of a file have the same fields."""
+    found = {name: OTHER_FIELDS.get(name.strip().lower().replace("_", "")) for name in names}
+    if "partition_id" in names and "metadata" in names:  # Confluent's extension for VS Code names the formats there.
+        found["metadata"] = IGNORED
+    return found
+
+
+def has_record_fields(names: tuple[str, ...]) -> bool:
+    own = own_names(names).values()
+    return None not in own and any(name in own for name in VALUE_FIELDS)
 
 
 def is_export(row: Mapping[str, object]) -> bool:
-    """True for the fields of a record that kstore or kcat has written. A row that a user adds may have no place."""
-    if not _has_exported_fields(tuple(row)):
-        return False
-    return all(str(row[name] or 0).strip().isdecimal() for name in ("partition", "offset"))
+    """True for the fields of a record that kstore or another tool has saved. An added row may have no place."""
+    place = _place_fields(tuple(row))
+    return bool(place) and all(str(row[name] or 0).strip().isdecimal() for name in place)
 
 
 @lru_cache(16)
-def _has_exported_fields(names: tuple[str, ...]) -> bool:
-    """Cached, because most rows of a file have the same fields."""
-    return all(any(name in names for name in part) for part in EXPORTED_FIELDS) and has_record_fields(names)
+def _place_fields(names: tuple[str, ...]) -> list[str]:
+    """The names of the partition and the offset, or none if these are not the fields of an export."""
+    own = own_names(names)
+    has_all = all(any(name in own.values() for name in part) for part in EXPORTED_FIELDS) and has_record_fields(names)
+    return [name for name in names if own[name] in ("partition", "offset")] if has_all or _is_kafka_uis(names) else []
+
+
+def _is_kafka_uis(names: tuple[str, ...]) -> bool:
+    return set(names) - {"Key", "Value"} == KAFKA_UI_FIELDS
 
 
 def resembles_export(names: tuple[str, ...]) -> bool:
     """True even if a column or two were added, renamed or removed."""
-    found = {name.strip().lower() for name in names}
+    found = set(own_names(names).values())
     return sum(not found.isdisjoint(part) for part in (*EXPORTED_FIELDS, VALUE_FIELDS, ("headers",))) >= TYPICAL_PARTS
 
 
@@ -127,17 +151,27 @@ def naming_errors(where: object) -> Iterator[None]:
         raise UsageError(f"{where}: {error}") from None
 
 
-def of_kcat(row: JsonObject) -> JsonObject:
-    """kcat prints headers as one list of names and values, or in old versions as an object."""
-    if "value" in row:
-        raise ValueError("give value or payload, not both")
-    own = {name: value for field, value in row.items() if (name := KCAT_FIELDS.get(field, field))}
-    headers = own.get("headers")
-    if isinstance(headers, list) and headers and isinstance(headers[0], str):
-        if len(headers) % 2:
-            raise ValueError("the headers of kcat must have a value for each name")
-        own["headers"] = [{"key": key, "value": value} for key, value in zip(headers[::2], headers[1::2], strict=True)]
-    return own
+def with_own_names(row: JsonObject) -> JsonObject:
+    """The fields of a record as another tool has saved them. Raises ValueError."""
+    names, own = tuple(row), dict[str, object]()
+    for given, name in own_names(names).items():
+        if name is None:
+            raise ValueError(f"'{given}' is not a field of a record: {', '.join(sorted(FIELDS | BYTES))}")
+        if name in own:
+            raise ValueError(f"give {' or '.join(each for each in names if own_names(names)[each] == name)}, not both")
+        if name == INCOMPLETE and _has_mark(row[given]):
+            raise ValueError(f"the download lacks a part of this record: {given} is {json_text(row[given]):.60}")
+        if name not in (IGNORED, INCOMPLETE):
+            own[name] = row[given]
+    return {"value": None} | own if _is_kafka_uis(names) else own
+
+
+def _has_mark(content: object) -> bool:
+    """False for an empty field, and for one such as {"key": false, "value": false}. A cell of CSV has it as text."""
+    if isinstance(content, str):
+        with suppress(ValueError):
+            content = DECODER.decode(content)
+    return any(content.values()) if isinstance(content, dict) else bool(content)
 
 
 def warnings_of(row: JsonObject) -> Iterator[str]:
@@ -162,11 +196,22 @@ def json_text(value: object) -> str:
 
 
 def parse_headers(headers: object) -> list[tuple[str, bytes | None]]:
+    """kcat prints them as one list of names and values, and Kafka UI as an object."""
+    if isinstance(headers, list) and headers and isinstance(headers[0], str):
+        if len(headers) % 2:
+            raise ValueError("the headers of kcat must have a value for each name")
+        headers = [{"key": key, "value": value} for key, value in zip(headers[::2], headers[1::2], strict=True)]
     if isinstance(headers, dict):
         headers = [{"key": key, "value": value} for key, value in headers.items()]
     if not isinstance(headers, list):
         raise ValueError(f'headers must be a list of objects, or an object such as {{"h": "1"}}, not {headers!r:.60}')
-    return [(parse_name(header), parse_bytes(header, "value")) for header in headers]
+    return [
+        (parse_name(each), parse_bytes(each, "stringValue" if _is_confluents(each) else "value")) for each in headers
+    ]
+
+
+def _is_confluents(header: JsonObject) -> bool:
+    return header.keys() == {"key", "stringValue"}
 
 
 def parse_timestamp(row: JsonObject) -> int | None:
@@ -185,7 +230,7 @@ def parse_timestamp(row: JsonObject) -> int | None:
 def parse_name(header: object) -> str:
     if not isinstance(header, dict) or not isinstance(header.get("key"), str):
         raise ValueError('a header must be an object such as {"key": "h", "value": "1"}')
-    if unknown := header.keys() - HEADER_FIELDS:
+    if (unknown := header.keys() - HEADER_FIELDS) and not _is_confluents(header):
         raise ValueError(f"'{min(unknown)}' is not a field of a header: {', '.join(sorted(HEADER_FIELDS))}")
     name: str = header["key"]
     name.encode()  # refuse invalid UTF-8 here, because it crashes the client library

@@ -63,8 +63,8 @@ def add_commands(commands: Commands) -> None:
         "-i",
         "--input-format",
         choices=("lines", "csv", "json"),
-        help="write a record for each line, CSV row or JSON element; this also unpacks gzip, and restores kstore's"
-        " exports",
+        help="write a record for each line, CSV row or JSON element; this also unpacks gzip, and restores the exports"
+        " of kstore, kcat, Confluent's tools and Kafka UI",
     )
     parser.add_argument("--key-field", metavar="NAME", help="with csv or json: the column or field to use as the key")
     parser.add_argument(

@@ -19,16 +19,17 @@ from kstore.cli.terminal.progress import Progress
 from kstore.cli.values.json_records import (
     ALL_FIELDS,
     DECODER,
-    KCAT_FIELDS,
     RecordToSend,
     has_record_fields,
     is_export,
     json_text,
     naming_errors,
+    own_names,
     parse_bytes,
     parse_record,
     record_to_send,
     resembles_export,
+    with_own_names,
 )
 from kstore.common.csv_rows import Layout, Spelling, read_rows
 from kstore.common.text_file import MARGIN, TooLongError, read_lines, text_lines
@@ -152,7 +153,7 @@ def _of_csv(lines: Iterator[str], source: str, options: argparse.Namespace, long
             is_record = options.json or was_export
             fields = _record_fields(row) if is_record else {name: cell or "" for name, cell in row.items()}
             record = _record_of_item(fields, options)
-            if record.value is None and not (was_export and "value_base64" in row):
+            if record.value is None and not (was_export and "value_base64" in fields):
                 raise ValueError(EMPTY_CELL)
             yield Input(where, record)
 
@@ -163,11 +164,14 @@ def _refuse_guess(doubt: str) -> None:
 
 def _record_fields(row: Mapping[str, str | None]) -> JsonObject:
     """A row whose columns are the fields of a record, with the types of its JSON. Raises ValueError."""
-    guard = "'" if is_export(row) else ""  # it keeps a spreadsheet from running the cell
+    is_own = row.keys() <= ALL_FIELDS
+    row = row if is_own else with_own_names(dict(row))
+    # It keeps a spreadsheet from running the cell. Other tools do not write it.
+    guard = "'" if is_export(row) and (is_own or "value_base64" in row) else ""
     fields: JsonObject = {name: cell and cell.removeprefix(guard) for name, cell in row.items()}
     for name, cell in fields.items():
         if not cell:
-            fields[name] = cell if name in ("key", "value", "payload") and not row.get(f"{name}_base64") else None
+            fields[name] = cell if name in ("key", "value") and not row.get(f"{name}_base64") else None
         elif name in ("partition", "timestamp") and cell.strip().removeprefix("-").isdecimal():
             fields[name] = int(cell)
         elif name == "headers":
@@ -204,9 +208,10 @@ def _record_of_item(item: object, options: argparse.Namespace) -> RecordToSend:
 @lru_cache(16)
 def _check_plain_row(names: tuple[str, ...]) -> tuple[str, ...]:
     """The warnings for a row with these fields that becomes a value. Raises ValueError for an edited export."""
-    if resembles_export(names) and any(name.strip().lower() in ("partition", "offset") for name in names):
-        unknown = [name for name in names if name not in ALL_FIELDS and name not in KCAT_FIELDS]
+    own = own_names(names).values()
+    if resembles_export(names) and ("partition" in own or "offset" in own):
+        unknown = [name for name in names if own_names(names)[name] is None]
         if not unknown:
             raise ValueError(INCOMPLETE_EXPORT)
         raise ValueError(f"looks like an export, but an export has no field {unknown[0]!r:.60}; {EDITED_EXPORT}")
-    return (AS_VALUE,) if has_record_fields(names) and ("key" in names or "offset" in names) else ()
+    return (AS_VALUE,) if has_record_fields(names) and ("key" in own or "offset" in own) else ()

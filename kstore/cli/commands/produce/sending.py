@@ -18,6 +18,7 @@ from kstore.cli.clients.options import key_values
 from kstore.cli.commands.produce.first_records import FirstRecords
 from kstore.cli.commands.produce.limits import Limits
 from kstore.cli.commands.produce.places import Place, places_text
+from kstore.cli.commands.produce.stall_reasons import StallReasons
 from kstore.cli.commands.produce.stall_watch import StallWatch
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.held_signals import HeldSignals
@@ -36,11 +37,13 @@ RECORDS_PER_POLL = 32
 WAIT_S = 0.1
 # If the retention cannot be read, older records are refused.
 DOUBTFUL_AGE_MS = 3_600_000
+SLOW_LINK = "the brokers report no problem; a very slow link needs a longer --timeout or a lower -X batch.size"
 # The record was dropped because of another failure.
 PURGED = frozenset(("_PURGE_QUEUE", "_PURGE_INFLIGHT"))
 # A broker refuses a whole batch because of one record, and confluent-kafka does not tell which one it is.
 BAD_BATCH = frozenset(("INVALID_MSG", "INVALID_RECORD", "INVALID_TIMESTAMP", "_INVALID_DIFFERENT_RECORD"))
 TOO_LARGE = frozenset(("MSG_SIZE_TOO_LARGE", "RECORD_LIST_TOO_LARGE"))
+MISSING_TOPIC = frozenset(("UNKNOWN_TOPIC_OR_PART", "_UNKNOWN_TOPIC"))
 # After these errors it is certain that the record is not in the log.
 REFUSALS = BAD_BATCH | TOO_LARGE | {"TOPIC_AUTHORIZATION_FAILED", "_UNKNOWN_PARTITION", "_UNKNOWN_TOPIC"}
 
@@ -85,6 +88,9 @@ class Sending:
         has_own_timeout = connection.own_option("message.timeout.ms", "delivery.timeout.ms") is not None
         self._watch = StallWatch(math.inf if has_own_timeout else connection.failover_timeout)
         self._watched_s = 0.0
+        self._stall_reasons = StallReasons(
+            options, connection.own_option("acks", "request.required.acks") or options.acks
+        )
         self._offline = OfflinePartitions(connection, producer, "records for an offline partition wait for its leader")
         self._keys: list[Key] = []
         self._first_records = FirstRecords(1)  # for a topic that the broker will create
@@ -225,9 +231,15 @@ class Sending:
             reason = offline_text(self._offline.since_s) if self._offline.since_s else self._timeout_text()
             self._record_failure = self._record_failure or f"{self._unacknowledged[oldest]}: {self._topic}: {reason}"
             self._producer.purge(blocking=False)
+        elif not self.failure and (reason := self._stall_reasons.new_reason(self._watch.stalled_s(now_s))):
+            self._progress.clear()
+            warn(f"{self._topic}: the records wait, because {reason}")
 
     def _timeout_text(self) -> str:
-        detail = self._connection.last_error or "a very slow link needs a longer --timeout or a lower -X batch.size"
+        reason, doubt = self._stall_reasons.diagnosis()
+        if reason:
+            return f"timed out, because {reason}"
+        detail = self._connection.last_error or doubt or SLOW_LINK
         return f"timed out, because no broker has acknowledged the record ({detail})"
 
     def _delivered(self, number: int, error: KafkaError | None, message: Message) -> None:
@@ -249,6 +261,8 @@ class Sending:
             return offline_text([key])
         if error.name() == "_MSG_TIMED_OUT":
             return self._timeout_text()
+        if error.name() in MISSING_TOPIC and (reason := self._stall_reasons.diagnosis().reason):
+            return reason
         if error.name() in TOO_LARGE:
             return "the record or its batch is too large for the topic (only for a batch, a lower -X batch.size helps)"
         if error.name() in BAD_BATCH:

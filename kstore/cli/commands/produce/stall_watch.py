@@ -21,6 +21,10 @@ class StallWatch:
         """The queue is full, or the input has ended."""
         self._is_input_held = True
 
+    def stalled_s(self, now_s: float) -> float:
+        """The time since the last progress that `is_stalled` has seen."""
+        return now_s - self._since_s
+
     def is_stalled(self, now_s: float, *, oldest: int | None, sent: int, acknowledged: int) -> bool:
         """`oldest` is the first record that waits for a response.
 
@@ -31,4 +35,4 @@ class StallWatch:
         self._acknowledged = acknowledged
         if oldest is None or oldest != self._oldest or is_draining:
             self._since_s, self._oldest, self._sent, self._is_input_held = now_s, oldest, sent, False
-        return now_s - self._since_s >= self._limit_s
+        return self.stalled_s(now_s) >= self._limit_s
