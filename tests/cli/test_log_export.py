@@ -4,6 +4,7 @@ import csv
 import io
 import json
 import os
+import shlex
 import stat
 from base64 import b64decode
 
@@ -61,8 +62,10 @@ def test_csv_tells_null_from_empty_and_bytes_from_text(kstore, data, tmp_path):
 def test_csv_text_stays_text_in_a_spreadsheet(kstore, tmp_path):
     guarded = ["=1+1", "+49 30", "-2", "@SUM(A1)", " =1", "\t=1", "\ra", "'quoted", "007", "1" * 16, "1e5"]
     guarded += ["1.10", "00.50", "1.0", ".5", "5.", "1,10", "0.1234567890123456789", "12345678901234.5678", "1/2", " 7"]
-    guarded += ["2024-05-01", "2024-05-01T12:00:00"]
+    guarded += ["2024-05-01", "2024-05-01T12:00:00", "true", "FALSE", " True ", "Wahr", "#N/A", "¥5", "5 €"]
+    guarded += ["Jan 5", "5-Jan", "MARCH1", "SEPT2", "Monday, May 5, 2024", "5. Dezember", "12:30 PM", "3am", "9 a"]
     plain = ["a=b", 'say "hi", twice', "two\nlines", "42", "0", "0.5", "19.99", "a;b;5;c", "v1.10", "...", "1" * 15]
+    plain += ["May", "true story", "order-1", "market 5", "a1", "5 apples", "5 marks", "amp 3"]
     with Log.open(tmp_path / "log") as log:
         log.extend([*guarded, *plain, b"\x1b[2J", b"\xf8\x00"])
     kstore("log", "export", tmp_path / "log", "-o", tmp_path / "out.csv")
@@ -74,6 +77,7 @@ def test_csv_text_stays_text_in_a_spreadsheet(kstore, tmp_path):
 @pytest.mark.parametrize("options", [[], ["--value-format", "text"], ["--value-format", "json"]], ids=str)
 def test_csv_has_no_formula_in_a_spreadsheet_that_splits_at_semicolons(kstore, tmp_path, options):
     texts = ["a;=1+1;b", "a\n=1+1", "\r=1", 'a;"=1"', "a; +1", "a;\t@b", "a;007;b", "a\r\n1.10\r\n", '["a;-1"]']
+    texts += ["a;true;b", "a;Jan 5;b"]
     with Log.open(tmp_path / "log") as log:
         for text in texts:
             log.append(text, key=text, headers={text: text})
@@ -164,3 +168,14 @@ def test_export_over_a_lost_segment_fails_and_names_its_parts(kstore, tmp_path):
     assert (ran.status, "--until 2 and --from 3" in ran.err, (tmp_path / "out.csv").exists()) == (1, True, False)
     parts = [kstore("log", "export", tmp_path / "data", part) for part in ("--until=2", "--from=3")]
     assert [(each.status, len(each.rows)) for each in parts] == [(0, 2), (0, 1)]
+
+
+@pytest.mark.parametrize("command", ["export", "verify", "dump"])
+def test_address_of_a_continuous_backup_leads_to_its_restore(kstore, data, tmp_path, command):
+    address = f"file://{tmp_path}/copy"
+    assert kstore("log", "backup", data, address).status == 0
+    ran = kstore("log", command, address, "--topic", "orders")
+    assert (ran.status, "is a continuous backup" in ran.err) == (2, True)
+    _, *advised = shlex.split(ran.err.split("`")[1].replace("DIR", f"{tmp_path}/restored"))
+    assert kstore(*advised).status == 0
+    assert len(kstore("log", "export", tmp_path / "restored", "--topic", "orders").rows) == 5

@@ -38,6 +38,12 @@ def run(kstore: Kstore, broker):
     return lambda *arguments: kstore("transactions", *arguments, "-b", f"127.0.0.1:{broker.port}")
 
 
+def test_control_characters_of_an_id_are_escaped(run, broker):
+    TransactionalProducer(broker.connect(), "a\x1b[2J").add(0)
+    for _ in ("open", "aborted"):
+        assert "a\\x1b[2J" in run("abort", "a\x1b[2J").out
+
+
 def test_open_transaction_is_listed_described_and_aborted(run, broker):
     client = broker.connect()
     assert run("list", "--json").rows == []

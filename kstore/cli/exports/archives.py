@@ -16,6 +16,7 @@ from kstore.client.stores.catalog import ArchivedTopic, topics_of
 from kstore.client.stores.later_objects import with_later_objects
 from kstore.client.stores.store import ObjectStore
 from kstore.cluster import tiered
+from kstore.log.storage.directory import shell_word
 from kstore.model import uuid_to_text
 from kstore.remote.manifest import Manifest
 from kstore.remote.names import RESTORED
@@ -148,7 +149,8 @@ def _read_manifest(topic: ArchivedTopic, partition: int) -> Manifest:
     if missing and missing[-1].end_offset > topic.manifest(partition).start_offset:
         raise CommandError(
             f"{files.key_of(missing[-1].name)} is missing in the store. Put it back. If it is lost for good, run"
-            f" `kstore remote rebuild {topic.store.address} {topic.full_name} --partition {partition} --give-up`"
+            f" `kstore remote rebuild {shell_word(topic.store.address)} {topic.full_name} --partition {partition}"
+            " --give-up`"
         )
     return manifest
 

@@ -4,7 +4,7 @@ import os
 
 from kstore.errors import ConfigError
 from kstore.log.file_table import META_PROPERTIES, PARTITION_METADATA
-from kstore.log.storage.directory import DIR_SUFFIXES, parse_partition_dir_name
+from kstore.log.storage.directory import DIR_SUFFIXES, parse_partition_dir_name, shell_word
 from kstore.model import METADATA_TOPIC, TopicPartition
 
 # The partition of `Log.open`.
@@ -37,7 +37,8 @@ def refuse_single_log(path: str, *, is_in_cluster: bool) -> None:
     if is_in_cluster:
         raise ConfigError(
             f"{path} is a single log of kstore.Log.open, which a broker of a cluster cannot serve. Give the broker an"
-            f" empty directory. To copy the records into a topic, run `kstore forward {path} TOPIC --exit-at-end`"
+            f" empty directory. To copy the records into a topic, run `kstore forward {shell_word(path)} TOPIC"
+            " --exit-at-end`"
         )
     raise ConfigError(
         f"{path} is a single log of kstore.Log.open. Open it once with kstore.LogStore.open, which turns it into the"

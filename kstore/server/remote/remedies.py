@@ -1,6 +1,7 @@
 """The messages of a leader that needs a person. They name no partition, so that the status can combine them."""
 
 from kstore.cluster.tiered import DELETE_KEY, KEY
+from kstore.log.storage.directory import shell_word
 from kstore.remote.manifest import Manifest
 from kstore.remote.recovery import longest_retention, with_reset_epoch
 from kstore.server.remote.archive import Archive
@@ -9,7 +10,7 @@ ADOPT = "if the original broker is gone, stop this one and run `kstore remote ad
 
 
 def for_missing_archive(archive: Archive) -> str:
-    address, topic = archive.shared.calls.address, archive.topic_partition.topic
+    address, topic = _address(archive), archive.topic_partition.topic
     config, commands = archive.log.config, f"`kstore remote init {address} --force --topic {topic}`"
     if config.is_tiering_turned_off:
         commands = f"`kstore remote close {address} {topic}`"
@@ -38,7 +39,7 @@ def for_unseen_off(archive: Archive, manifest: Manifest) -> str:
         first = f"run `kafka-configs.sh {words}`, and "
     return (
         "tiering is turned off, but this broker has not seen that happen, so the settings may be from a backup. To"
-        f" delete the archive, run `kstore remote close {archive.shared.calls.address} {topic}`. To keep it,"
+        f" delete the archive, run `kstore remote close {_address(archive)} {topic}`. To keep it,"
         f" {first}run {_turn_on(archive, manifest)}"
     )
 
@@ -48,11 +49,15 @@ def for_later_epoch(archive: Archive, manifest: Manifest) -> str:
         if archive.context.topics.has_stale_configs:
             return "stop any clone of the cluster and all brokers, and run `kstore cluster after-restore`"
         return "they resume when elections have raised the epoch that far, and each restart of the leader causes one"
-    command = f"kstore remote rebuild {archive.shared.calls.address} {archive.topic_partition.topic} --reset-epoch"
+    command = f"kstore remote rebuild {_address(archive)} {archive.topic_partition.topic} --reset-epoch"
     return f"stop any clone of the cluster, run `{command}`, and restart this broker"
+
+
+def _address(archive: Archive) -> str:
+    return shell_word(archive.shared.calls.address)
 
 
 def _turn_on(archive: Archive, manifest: Manifest) -> str:
     settings = {KEY: "true", **longest_retention([manifest.config])}
-    options = " ".join(f"-c {key}={value}" for key, value in settings.items())
+    options = " ".join(f"-c {shell_word(f'{key}={value}')}" for key, value in settings.items())
     return f"`kstore topics alter {archive.topic_partition.topic} {options}`"

@@ -1,3 +1,5 @@
+import shlex
+
 import pytest
 
 import kstore
@@ -44,3 +46,10 @@ def test_standalone_broker_refuses_a_single_log_as_its_second_disk(start_broker,
 def test_directory_that_a_broker_has_adopted_is_no_single_log(single, mark):
     (single / mark).touch()
     assert refuse_single_log(str(single), is_in_cluster=True) is None
+
+
+def test_advised_command_has_the_path_as_one_word(tmp_path):
+    kstore.Log.open(path := str(tmp_path / "ann's events")).close()
+    with pytest.raises(kstore.ConfigError) as refused:
+        refuse_single_log(path, is_in_cluster=True)
+    assert path in shlex.split(str(refused.value).split("`")[1])

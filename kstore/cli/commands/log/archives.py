@@ -7,10 +7,13 @@ from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.output import some_of
 from kstore.client.stores.background import map_ahead
 from kstore.client.stores.catalog import ArchivedTopic
+from kstore.client.stores.store import StoreError
 from kstore.embedded.archives.log import ArchivedLog
 from kstore.embedded.archives.source import ArchiveSource, Caches
 from kstore.embedded.archives.walking import FOLDER, find_partitions
 from kstore.embedded.readonly.log import ReadonlyLog
+from kstore.log.storage.directory import shell_word
+from kstore.remote.names import STORE_FILE
 
 
 class Archives(NamedTuple):
@@ -27,7 +30,26 @@ class Archives(NamedTuple):
     def partitions(self) -> list[tuple[ArchivedTopic, int]]:
         if self.topic is not None and FOLDER.fullmatch(self.address):
             raise UsageError("the address already names a topic, so leave out --topic")
-        return find_partitions(self.address, topic=self.topic, endpoint=self.endpoint, region=self.region)
+        try:
+            return find_partitions(self.address, topic=self.topic, endpoint=self.endpoint, region=self.region)
+        except StoreError as error:
+            if STORE_FILE in str(error):  # The store responds, but has no archives.
+                self._refuse_backup()
+            raise
+
+    def _refuse_backup(self) -> None:
+        """Raises UsageError if the address is that of a continuous backup."""
+        from kstore.operations.backups.points.history import History
+
+        place = {"endpoint": self.endpoint, "region": self.region}
+        if History(self.address, **place).sequences():
+            options = [f"--{name} {shell_word(value)}" for name, value in place.items() if value]
+            address, rest = shell_word(self.address), "".join(f" {each}" for each in options)
+            raise UsageError(
+                f"{self.address} is a continuous backup, which has to be restored before it can be read: run `kstore"
+                f" log restore {address} DIR{rest}`, and then use this command on DIR. `kstore log points"
+                f" {address}{rest}` checks that the backup is complete"
+            )
 
     def logs_of_one_topic(self, numbers: Sequence[int] = ()) -> list[ReadonlyLog]:
         found, caches = self.partitions(), Caches()

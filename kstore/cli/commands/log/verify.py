@@ -38,14 +38,14 @@ class PrintedFindings(Findings):
         self._counts[file, code] += 1
         if self._counts[file, code] <= SHOWN_OF_A_KIND:
             where = "" if position is None else f" position {position}:"
-            sys.stdout.write(f"{severity.upper()} [{code}] {file}:{where} {one_line(message)}\n")
+            sys.stdout.write(one_line(f"{severity.upper()} [{code}] {file}:{where} {message}") + "\n")
 
     def end_of_file(self, file: str) -> None:
         """Prints how many findings of a file were not shown."""
         for key in [key for key in self._counts if key[0] == file]:
             hidden = self._counts.pop(key) - SHOWN_OF_A_KIND
             if hidden > 0:
-                sys.stdout.write(f"... [{key[1]}] {file}: and {hidden} more\n")
+                sys.stdout.write(f"... [{key[1]}] {one_line(file)}: and {hidden} more\n")
 
 
 def verify(paths: Sequence[str], *, as_json: bool, quiet: bool) -> Findings:

@@ -144,9 +144,9 @@ def run_abort(options: argparse.Namespace) -> int:
             if options.json:
                 print_json({"transactional_id": transactional_id, "result": "aborted" if was_open else "fenced"})
             elif was_open:
-                print(f"aborted the transaction of {transactional_id}")
+                print(f"aborted the transaction of {one_line(transactional_id)}")
             else:
-                print(f"{transactional_id} had no open transaction; its producer is fenced")
+                print(f"{one_line(transactional_id)} had no open transaction; its producer is fenced")
     return 0
 
 
