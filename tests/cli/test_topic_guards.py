@@ -30,14 +30,13 @@ def test_existing_topic_needs_the_named_settings(run, kstore_broker, options, di
     assert (difference or "") in ran.err
 
 
-def test_kafkas_script_takes_kafkas_spellings_and_compares_too(kstore_broker, capsys):
+def test_kafkas_script_takes_kafkas_spellings(kstore_broker):
     def run(*words):
         return script("kafka-topics.sh", [*words, "-bootstrap-server", kstore_broker.bootstrap_servers])
 
     create = ["--create", "-topic", "t", "--if-not-exists", "--config"]
     assert run("--describe", "--if-exists", "--topic=t") == 0
-    assert [run(*create, each) for each in ("retention.ms = 5", "retention.ms=5", "retention.ms=6")] == [0, 0, 1]
-    assert "retention.ms=5 instead of 6" in capsys.readouterr().err
+    assert [run(*create, each) for each in ("retention.ms = 5", "retention.ms=5", "retention.ms=6")] == [0, 0, 0]
 
 
 def test_compacted_topic_with_records_grows_only_by_force(run, kstore_broker):

@@ -15,6 +15,7 @@ from kstore.cli.clients.options import DEFAULT_TIMEOUT
 from kstore.cli.clients.pool import NoResponseError, Pool
 from kstore.cli.container import topics_script
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
+from kstore.cli.terminal.output import one_line, warn
 from kstore.cli.terminal.streams import CLOSED_OUTPUT, tolerant_stdout
 from kstore.protocol.api_keys import api_name
 from kstore.protocol.messages.api_versions import ApiVersionsRequest
@@ -37,6 +38,10 @@ RETRY_S = 0.2
 class ScriptParser(argparse.ArgumentParser):
     def error(self, message: str) -> NoReturn:
         raise UsageError(f"{message}; this image supports only part of Kafka's scripts; use {COUNTERPARTS[self.prog]}")
+
+    def exit(self, status: int = 0, message: str | None = None) -> NoReturn:
+        """After the help. Only kafka-cluster.sh counts that as a success."""
+        super().exit(status if self.prog == "kafka-cluster" else FAILED, message)
 
 
 def print_cluster_id(pool: Pool, _options: argparse.Namespace) -> None:
@@ -83,7 +88,13 @@ def parse(script: str, arguments: Sequence[str]) -> argparse.Namespace:
         topics_script.add_options(parser)
     # Kafka's parser also takes a long option with one dash, such as -topic.
     known = parser._option_string_actions
-    options = parser.parse_args([f"-{each}" if f"-{each}".partition("=")[0] in known else each for each in arguments])
+    words = [f"-{each}" if f"-{each}".partition("=")[0] in known else each for each in arguments]
+    options, others = parser.parse_known_args(words)
+    # Kafka's kafka-topics.sh ignores words that are not options, such as the value in `--if-not-exists true`.
+    if others and (script != "kafka-topics" or any(each.startswith("-") for each in others)):
+        parser.error(f"unrecognized arguments: {' '.join(others)}")
+    if others:
+        warn(f"these words are not options, and have no effect: {' '.join(others)}")
     if script == "kafka-topics":
         topics_script.check_options(parser, options)
     return options
@@ -117,7 +128,7 @@ def main(name: str, arguments: Sequence[str]) -> int:
             wait_for_broker(pool)
             SCRIPTS[script](pool, options)
     except CommandError as error:
-        print(f"{name}: {error}", file=sys.stderr)
+        print(one_line(f"{name}: {error}"), file=sys.stderr)
         return FAILED
     except KeyboardInterrupt:
         return 128 + signal.SIGINT

@@ -1,15 +1,16 @@
-"""`kafka-topics.sh` with --list, --create and --describe. The output is Kafka's, because scripts search it."""
+"""`kafka-topics.sh` with --list, --create and --describe. The output and the exit statuses are Kafka's."""
 
 import argparse
 import re
 
 from kstore.cli.admin.changes import TopicExistsError, create_topic
-from kstore.cli.admin.existing_topics import check_existing
 from kstore.cli.clients.options import key_values
 from kstore.cli.clients.pool import Pool
 from kstore.cli.inspection.configs import read_topic_entries
 from kstore.cli.terminal.arguments import integer
-from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.errors import CommandError, reporting
+from kstore.cli.terminal.output import one_line
+from kstore.log.topic_keys import validate
 from kstore.model import uuid_to_text
 from kstore.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from kstore.server.config.describe_config import DEFAULT_CONFIG
@@ -17,12 +18,23 @@ from kstore.server.config.describe_config import DEFAULT_CONFIG
 METADATA_VERSIONS = range(4, 13)  # topic ids begin with 10
 
 
+class Once(argparse.Action):
+    def __call__(
+        self, parser: argparse.ArgumentParser, options: argparse.Namespace, value: object, option: str | None = None
+    ) -> None:
+        if getattr(options, self.dest) is not None:
+            parser.error(f"{option} is given twice")
+        setattr(options, self.dest, value)
+
+
 def add_options(parser: argparse.ArgumentParser) -> None:
     for flag in ("--list", "--create", "--describe", "--if-not-exists", "--if-exists", "--exclude-internal"):
         parser.add_argument(flag, action="store_true")
-    parser.add_argument("--topic", help="the name of a topic; --list and --describe also accept a regular expression")
-    parser.add_argument("--partitions", type=integer(1, 2**31 - 1))
-    parser.add_argument("--replication-factor", type=integer(1, 2**15 - 1))
+    parser.add_argument(
+        "--topic", action=Once, help="the name of a topic; --list and --describe also accept a regular expression"
+    )
+    parser.add_argument("--partitions", action=Once, type=integer(1, 2**31 - 1))
+    parser.add_argument("--replication-factor", action=Once, type=integer(1, 2**15 - 1))
     parser.add_argument("--config", action="append", default=[], metavar="KEY=VALUE")
 
 
@@ -34,8 +46,8 @@ def check_options(parser: argparse.ArgumentParser, options: argparse.Namespace) 
     for name in ("if_not_exists", "partitions", "replication_factor", "config"):
         if getattr(options, name) and not options.create:
             parser.error(f"--{name.replace('_', '-')} needs --create")
-    if options.if_exists and not options.describe:
-        parser.error("--if-exists needs --describe")
+    if options.if_exists and not (options.describe and options.topic is not None):
+        parser.error("--if-exists needs --describe and --topic")
 
 
 def run(pool: Pool, options: argparse.Namespace) -> None:
@@ -59,7 +71,8 @@ def _create(pool: Pool, options: argparse.Namespace) -> None:
     except TopicExistsError:
         if not options.if_not_exists:
             raise CommandError(f"Topic '{options.topic}' already exists.") from None
-        check_existing(pool, options.topic, options.partitions, options.replication_factor, configs)
+        with reporting("--config"):  # Kafka's script checks them before it asks the broker.
+            validate(configs, has_store=True)
     else:
         print(f"Created topic {options.topic}.")
 
@@ -80,7 +93,7 @@ def _describe(pool: Pool, topic: MetadataResponse.MetadataResponseTopic) -> None
     partitions = sorted(topic.partitions, key=lambda each: each.partition_index)
     print(
         f"Topic: {topic.name}\tTopicId: {uuid_to_text(topic.topic_id)}\tPartitionCount: {len(partitions)}"
-        f"\tReplicationFactor: {len(partitions[0].replica_nodes) if partitions else 0}\tConfigs: {configs}"
+        f"\tReplicationFactor: {len(partitions[0].replica_nodes) if partitions else 0}\tConfigs: {one_line(configs)}"
     )
     for each in partitions:
         print(

@@ -1,12 +1,13 @@
 import re
+import subprocess
 import uuid
 from collections.abc import Callable
 
 import pytest
 
 from kstore.cli.container import kafka_scripts
-from tests.judge.home import REPOSITORY
-from tests.judge.java import free_port
+from tests.judge.home import KAFKA_4, REPOSITORY
+from tests.judge.java import free_port, java_command
 from tests.judge.kafka import read_properties
 from tests.judge.kstore import KstoreServer
 from tests.judge.tools import KafkaTools
@@ -37,6 +38,44 @@ def test_existing_topic_is_an_error_only_without_if_not_exists(script: Script, t
     assert script(f"kafka-topics --create --if-not-exists --topic {topic}") == ""
     assert "already exists" in script(f"kafka-topics --create --topic {topic}", 1)
     assert script(f"kafka-topics --create --if-not-exists --topic {topic}2 --replication-factor 3", 1)
+
+
+STATUSES = {
+    "--create --if-not-exists --topic @ --partitions 1": 0,
+    "--create --if-not-exists --topic @ --replication-factor 3": 0,
+    "--create --if-not-exists --topic @ --config retention.ms=6": 0,
+    "--create --if-not-exists true --topic @": 0,
+    "--create --if-not-exists --topic @ --config no.such.key=1": 1,
+    "--create --if-not-exists --topic @ --config retention.ms=soon": 1,
+    "--create --if-not-exists --topic @ --partitions 0": 1,
+    "--create --topic @1 --topic @2": 1,
+    "--create --topic @/1 --if-not-exists": 1,
+    "--describe --topic @-none": 1,
+    "--describe --topic @-none --if-exists": 0,
+    "--describe --if-exists": 1,
+    "--list --topic @-none": 0,
+}
+
+
+def test_exit_statuses(script: Script, topic: str) -> None:
+    for line, status in STATUSES.items():
+        script(f"kafka-topics.sh {line.replace('@', topic)}", status)
+
+
+@pytest.mark.kafka
+@pytest.mark.slow
+def test_exit_statuses_are_those_of_kafkas_tool(topic: str, kstore_server: KstoreServer) -> None:
+    tool = [
+        *java_command(KAFKA_4, heap="128m"),
+        "org.apache.kafka.tools.TopicCommand",
+        "--bootstrap-server",
+        kstore_server.bootstrap,
+    ]
+    found = {
+        line: subprocess.run([*tool, *line.replace("@", topic).split()], capture_output=True).returncode
+        for line in STATUSES
+    }
+    assert found == STATUSES
 
 
 def test_topics_are_listed_and_described(script: Script, topic: str) -> None:
