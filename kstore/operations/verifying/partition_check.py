@@ -16,6 +16,7 @@ from kstore.log.checks.epochs import epoch_at
 from kstore.log.file_table import INCARNATION_FILE, PARTITION_METADATA, Location, names_in
 from kstore.log.partition.leader_epoch import EpochEntry
 from kstore.log.producers.producer_snapshots import decode_snapshot
+from kstore.log.segment.transaction_index import AbortedTxn
 from kstore.log.storage.checkpoint_file import INT_MAX, parse_entries, parse_numbers
 from kstore.log.storage.directory import (
     CLEANED_SUFFIX,
@@ -46,7 +47,7 @@ from kstore.operations.verifying.files import (
 )
 from kstore.operations.verifying.findings import CHANGED, BufferedFindings, Finding, Findings
 from kstore.operations.verifying.progress import Progress
-from kstore.operations.verifying.segment_check import LogCheck, SegmentCheck, Situation
+from kstore.operations.verifying.segment_check import UNFINISHED_ENTRY, LogCheck, SegmentCheck, Situation
 
 # Maximum number of attempts if a running broker replaces files during the check.
 ATTEMPTS = 6
@@ -175,11 +176,28 @@ class PartitionCheck:
         """Compares the transaction index with the markers in the segment."""
         index = self._files.get(TXN_INDEX, {}).get(file.base_offset)
         label = index.label if index else file.label.removesuffix(LOG_SUFFIX) + ".txnindex"
+        entries: list[tuple[int, AbortedTxn]] = []
+
+        def read() -> None:
+            entries.clear()
+            entries.extend(txn_index_entries(index.path) if index else ())
+
         try:
-            entries = self._read_when_complete(lambda: list(txn_index_entries(index.path))) if index else []
+            self._read_when_complete(read)
         except CorruptRecordError as error:
-            self.findings.damaged(label, "txnindex", str(error))
-            return
+            if not check.is_recovered:
+                self.findings.damaged(label, "txnindex", str(error))
+                return
+            self.findings.note(label, "left-over", UNFINISHED_ENTRY)
+        # An entry follows its marker, so a kill may come between them.
+        indexed_offset = max((aborted.last_offset for _, aborted in entries), default=-1)
+        aborts = [
+            each
+            for each in map(AbortedTxn._make, check.batches.aborts)
+            if each.last_offset <= indexed_offset or not self.situation.is_recovered(each.last_offset + 1)
+        ]
+        if len(aborts) < len(check.batches.aborts):
+            self.findings.note(label, "left-over", "lacks the latest aborted transactions; the next start adds them")
         for version in {version for version, _ in entries} - {0}:
             self.findings.damaged(label, "txnindex", f"an entry of version {version}, which is unknown")
         log = self.log
@@ -187,10 +205,10 @@ class PartitionCheck:
         log.producers.has_gaps |= bool(check.batches.runs) and check.batches.complete_offset > file.base_offset
         for text in index_faults(
             (aborted for _, aborted in entries),
-            check.batches.aborts,
+            aborts,
             complete_offset=LONG_MAX if log.has_inner_gaps or log.producers.has_gaps else max(log.first_offset, 0),
             log_start_offset=self.situation.log_start_offset,
-            end_offset=log.end_offset if self.is_live else LONG_MAX,
+            end_offset=log.end_offset if self.is_live or check.may_be_killed else LONG_MAX,
         ):
             self.findings.damaged(label, "txnindex", text)
         self.findings.end_of_file(label)
@@ -214,6 +232,9 @@ class PartitionCheck:
         try:
             return self._read_when_complete(lambda: decode_snapshot(read_small_file(file.path)))
         except CorruptRecordError as error:
+            if not os.path.getsize(file.path) or self.situation.is_recovered(file.base_offset):
+                self.findings.note(file.label, "left-over", "is unfinished, so an older snapshot is used")
+                return None
             text = f"{error}; delete it while no broker is running, so that an older one is used"
             self.findings.damaged(file.label, "snapshot", text)
             return None

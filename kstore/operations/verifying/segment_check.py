@@ -35,6 +35,7 @@ from kstore.operations.verifying.producers_check import ProducersCheck
 from kstore.operations.verifying.progress import Progress
 
 INDEXES = (("index", OffsetIndexCheck, OFFSET_ENTRY), ("timeindex", TimeIndexCheck, TIME_ENTRY))
+UNFINISHED_ENTRY = "its last entry is unfinished; the next start rebuilds the file"
 REBUILD = "delete the file while no broker is running, and the next start rebuilds it"
 
 
@@ -53,6 +54,10 @@ class Situation(NamedTuple):
     @property
     def is_clean(self) -> bool:
         return self.writer is Writer.CLOSED
+
+    def is_recovered(self, end_offset: int) -> bool:
+        """True if the next start checks the records before this offset, and rebuilds the files that describe them."""
+        return self.writer is Writer.CRASHED and end_offset > self.recovery_point
 
 
 class EpochRun(NamedTuple):
@@ -102,10 +107,17 @@ class SegmentCheck:
         self.end_position = 0
         self._old_messages = 0
         self._deleted_gaps = 0
+        # True for the last segment if a kill during an append or a truncation explains its end.
+        self.may_be_killed = False
+        self._has_read_all = False
 
     @property
     def is_last(self) -> bool:
         return self.next_base_offset < 0
+
+    @property
+    def is_recovered(self) -> bool:
+        return self.log.situation.is_recovered(LONG_MAX if self.is_last else self.next_base_offset)
 
     def run(self, index_names: dict[str, str]) -> None:
         """Checks the segment. `index_names` maps the kinds of its indexes to their paths. Raises OSError."""
@@ -129,6 +141,7 @@ class SegmentCheck:
             else:
                 self._old_message(position, found)
             progress.advance(before + self.end_position - progress.done, self.label)
+        self._has_read_all = True
         if not self._old_messages:
             for label, index in indexes.items():
                 index.end(self.end_offset, self.end_position)
@@ -142,12 +155,19 @@ class SegmentCheck:
             if kind in paths:
                 label = self.label.removesuffix(".log") + f".{kind}"
                 # Entries that a broker adds from now on would point behind the part of the segment that is read.
-                entries = index_entries(paths[kind], entry, os.stat(paths[kind]).st_size)
+                size = os.stat(paths[kind]).st_size
+                if size % entry.size and self.is_recovered:
+                    self.findings.note(label, "left-over", UNFINISHED_ENTRY)
+                    size -= size % entry.size
+                entries = index_entries(paths[kind], entry, size)
                 indexes[label] = check(entries, self.file.base_offset, partial(self._report_entry, label, kind))
         return indexes
 
     def _report_entry(self, label: str, kind: str, text: str) -> None:
-        self.findings.damaged(label, kind, f"{text}; {REBUILD}")
+        if self._has_read_all and self.may_be_killed:  # The entry points behind the end.
+            self.findings.note(label, "left-over", f"{text}; the next start rebuilds the file")
+        else:
+            self.findings.damaged(label, kind, f"{text}; {REBUILD}")
 
     def _walk(self) -> Iterator[tuple[int, Found]]:
         """All batches and damaged bytes. For the last segment it then reports the verdict on the end."""
@@ -157,6 +177,7 @@ class SegmentCheck:
                 return
             size, writer = records.size_in_bytes, self.log.situation.writer
             end = find_end(records, writer)
+            self.may_be_killed = writer is Writer.CRASHED and not end.verdict.needs_more_than_kill
             hide_unused_bytes(records, end, writer)
             yield from walk(records)
             if self.end_offset < (end.verdict.lost_until or 0):
@@ -249,9 +270,8 @@ class SegmentCheck:
             return
         if damage.is_tail and self.is_last and not situation.is_clean:
             advice = "" if situation.is_live else "; the next start removes it"
-            self.findings.damaged(
-                self.label, "torn", f"torn tail, {damage.reason}: {count_bytes(damage.size)}{advice}", position
-            )
+            report = self.findings.note if self.may_be_killed else self.findings.damaged
+            report(self.label, "torn", f"torn tail, {damage.reason}: {count_bytes(damage.size)}{advice}", position)
             return
         where = "to the end of the segment" if damage.is_tail else "before the next valid batch"
         self.findings.damaged(

@@ -150,7 +150,8 @@ def test_start_clears_a_snapshot_whose_write_a_kill_has_interrupted(start_kstore
     fill(server.bootstrap, 10)
     server.kill()
     (server.log_directory / "filled-0" / f"{10:020d}.snapshot").write_bytes(b"")
-    assert codes(verify(server.log_directory)) == ["snapshot"]
+    found = verify(server.log_directory)
+    assert (codes(found), "left-over" in codes(found, "notice")) == ([], True)
     server.start()
     assert codes(verify(server.log_directory)) == []
     server.stop()
@@ -586,8 +587,45 @@ def test_incomplete_end_after_a_crash_is_removed_by_the_next_start(data: Path) -
     with segments(data)[-1].open("ab") as log:
         log.write(bytes(batch(3))[:-1])
     found = verify(data)
-    assert codes(found) == ["torn"]
+    assert (codes(found), codes(found, "notice")) == ([], ["torn"])
     assert "the next start removes it" in found[0].message
+
+
+def shorten(file: Path, size: int) -> None:
+    file.write_bytes(file.read_bytes()[:-size])
+
+
+def last(data: Path, suffix: str) -> Path:
+    return indexes(data, suffix)[-1]
+
+
+UNFINISHED: dict[str, Callable[[Path], object]] = {
+    "a snapshot": lambda d: shorten(last(d, ".snapshot"), 9),
+    "an entry of the offset index": lambda d: shorten(last(d, ".index"), 3),
+    "an entry of the time index": lambda d: shorten(last(d, ".timeindex"), 3),
+    "an entry of the transaction index": lambda d: shorten(last(d, ".txnindex"), 3),
+    "an abort that has only its marker": lambda d: shorten(last(d, ".txnindex"), 34),
+    "a transaction index that does not exist yet": lambda d: last(d, ".txnindex").unlink(),
+    "a truncation that has not reached the indexes": lambda d: segments(d)[-1].write_bytes(b""),
+    "a batch": lambda d: shorten(segments(d)[-1], 5),
+}
+
+
+@pytest.mark.parametrize("name", UNFINISHED)
+def test_unfinished_write_is_damage_only_if_it_was_flushed(data: Path, name: str) -> None:
+    UNFINISHED[name](data)
+    assert codes(verify(data))
+    (data / ".kafka_cleanshutdown").unlink()
+    assert name != "a batch" or "torn" in codes(verify(data))
+    write(data, RECOVERY_POINT_CHECKPOINT, "0\n1\ntopic 0 0\n")
+    found = verify(data)
+    assert (codes(found), bool(found)) == ([], True), found
+
+
+def test_empty_snapshot_is_a_notice(data: Path) -> None:
+    last(data, ".snapshot").write_bytes(b"")
+    found = verify(data)
+    assert (codes(found), codes(found, "notice")) == ([], ["left-over"])
 
 
 def test_stray_partitions_are_reported(tmp_path: Path) -> None:
