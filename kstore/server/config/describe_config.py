@@ -33,6 +33,12 @@ TYPE_IDS = {
 BROKER_KEY_SYNONYMS = {names[0][0]: [name for name, _ in names] for names in BROKER_SYNONYMS.values() if len(names) > 1}
 
 
+# Kafka can change these while it runs; kstore binds its listeners once.
+ONLY_AT_START = {"advertised.listeners", "listener.security.protocol.map", "listeners"}
+# These need a listener's prefix at run time (SslConfigs.RECONFIGURABLE_CONFIGS).
+STORE_KEYS = ("ssl.key.password", "ssl.keystore.", "ssl.truststore.")
+
+
 class Synonym(NamedTuple):
     name: str
     value: str | None
@@ -90,7 +96,7 @@ def describe_broker(config: ServerConfig, names: Collection[str] | None = None) 
             continue
         if key is not None:
             value = key.format(config.value_of(key))
-            read_only = key.mode == "ro"
+            read_only = _is_read_only(key)
         else:
             key, value = _foreign_key(name), next(_layers(name, config)).value
             read_only = True
@@ -105,8 +111,13 @@ def describe_cluster_default(config: ServerConfig, names: Collection[str] | None
         if not names or name in names:
             key = broker_key(name) or _foreign_key(name)
             synonyms = [Synonym(name, value, DYNAMIC_DEFAULT_BROKER_CONFIG)]
-            entries.append(config_entry(key, value, synonyms, read_only=broker_key(name) is None or key.mode == "ro"))
+            entries.append(config_entry(key, value, synonyms, read_only=broker_key(name) is None or _is_read_only(key)))
     return entries
+
+
+def _is_read_only(key: ConfigKey) -> bool:
+    """True if a running broker refuses each change under this name."""
+    return key.mode == "ro" or key.name in ONLY_AT_START or key.name.startswith(STORE_KEYS)
 
 
 def _foreign_key(name: str) -> ConfigKey:

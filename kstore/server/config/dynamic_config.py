@@ -16,6 +16,7 @@ from kstore.errors import ConfigError, InvalidConfigError, InvalidRequestError
 from kstore.errors.kafka_words import worded, words_of
 from kstore.log.topic_keys import TOPIC_KEYS, validate
 from kstore.server.config.config_keys import OWN_KEYS, find_broker_key, is_security_key, split_listener_prefix
+from kstore.server.config.describe_config import ONLY_AT_START, STORE_KEYS
 from kstore.server.config.endpoints import parse_endpoints, parse_protocol_map
 from kstore.server.config.properties_file import Property
 from kstore.server.config.server_config import ServerConfig
@@ -43,11 +44,6 @@ THREAD_KEYS = {
     "num.recovery.threads.per.data.dir",
     "num.replica.fetchers",
 }
-
-# Kafka can change these while it runs; kstore binds its listeners once.
-ONLY_AT_START = {"advertised.listeners", "listener.security.protocol.map", "listeners"}
-# These need a listener's prefix at run time (SslConfigs.RECONFIGURABLE_CONFIGS).
-STORE_KEYS = ("ssl.key.password", "ssl.keystore.", "ssl.truststore.")
 
 
 class Operation(NamedTuple):

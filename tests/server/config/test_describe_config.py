@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from kstore.errors import InvalidRequestError
 from kstore.server.config.config_keys import OWN_DEFAULTS
 from kstore.server.config.describe_config import (
     DEFAULT_CONFIG,
@@ -17,6 +18,7 @@ from kstore.server.config.describe_config import (
     describe_cluster_default,
     describe_topic,
 )
+from kstore.server.config.dynamic_config import check_broker
 from kstore.server.config.server_config import ServerConfig
 from tests.fix_kafka import StartKafka
 from tests.judge.java import wait_until
@@ -90,6 +92,21 @@ def test_secrets_are_hidden_wherever_they_stand(tmp_path: Path) -> None:
         assert entry.is_sensitive
         assert entry.value is None
         assert entry.synonyms == (Synonym(name, None, STATIC_BROKER_CONFIG),)
+
+
+def test_exactly_the_keys_that_a_running_broker_refuses_are_read_only() -> None:
+    config = ServerConfig.from_arguments("/data", 9092)
+
+    def is_refused(entry: ConfigEntry) -> bool:
+        try:
+            check_broker({entry.name: entry.value or ""}, config, per_broker=True)
+        except InvalidRequestError as error:
+            return any(words in str(error) for words in ("starts", "has to be set for one listener"))
+        return False
+
+    entries = describe_broker(config)
+    assert {each.name for each in entries if each.read_only} == {each.name for each in entries if is_refused(each)}
+    assert describe_broker(config, ["advertised.listeners"])[0].read_only
 
 
 def test_a_key_that_only_a_start_reads_is_read_only() -> None:
