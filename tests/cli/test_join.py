@@ -1,6 +1,7 @@
 """A standalone broker becomes a cluster in place, or the command refuses before it writes anything."""
 
 import random
+import re
 import shutil
 import subprocess
 import sys
@@ -11,6 +12,7 @@ import pytest
 
 from benchmarks.cloud_volume.volume import loop_volume
 from kstore import LogStore
+from kstore.cli.joining import steps
 from kstore.cli.joining.new_file import append_id, can_append, changed_text, needed_changes
 from kstore.cluster.access.acl import Acl, Operation, Pattern, Permission, ResourceType
 from kstore.cluster.access.records import acl_record
@@ -20,10 +22,10 @@ from kstore.errors import ConfigError
 from kstore.server.config.properties_file import read_properties
 from tests.durable.real_cuts import PARTITIONS, Clients, errors_in
 from tests.judge.certificates import Authority
-from tests.judge.home import KAFKA_4
+from tests.judge.home import KAFKA_4, REPOSITORY
 from tests.judge.java import JudgeError, free_port, java_command, wait_until
 from tests.judge.kstore import KstoreServer
-from tests.judge.secure_zookeeper import TlsZooKeeper
+from tests.judge.secure_zookeeper import SaslZooKeeper, TlsZooKeeper
 from tests.judge.secured_listeners import jaas
 from tests.judge.topics import create_topic
 from tests.judge.wire_client import WireClient
@@ -289,7 +291,9 @@ def test_path_of_another_cluster_and_an_earlier_copy_are_refused(kstore, empty_z
     node, other = (stored_node(tmp_path, name, empty_zookeeper.connect) for name in ("data", "other"))
     shutil.copytree(node.log_directory, tmp_path / "copy")
     before = content_of(tmp_path)
-    assert "mailer.cursor" in succeeds(join(kstore, node)).out
+    plan = succeeds(join(kstore, node)).out
+    assert "mailer.cursor" in plan
+    assert f"`kstore cluster backup s3://bucket/shop --every 5s -b {node.bootstrap}`" in plan
     assert content_of(tmp_path) == before
     succeeds(join(kstore, node, "--execute"))
     assert node.file.read_bytes() == before[node.file] + b"broker.id=1\n"
@@ -325,11 +329,66 @@ def test_start_during_an_interrupted_join_names_the_command(kstore, empty_zookee
         (lambda data: shutil.rmtree(data), "no broker has used"),
     ],
 )
-def test_incomplete_directory_is_refused(kstore, tmp_path, slip, words):
+def test_incomplete_directory_is_refused(kstore, tmp_path, monkeypatch, slip, words):
+    monkeypatch.setattr(steps, "SHORT_TIMEOUT_S", 0.1)
     node = stored_node(tmp_path, "data", "127.0.0.1:1")
     slip(node.log_directory)
     ran = join(kstore, node, "--execute")
     assert (ran.status, words in ran.err) == (2, True), ran
+
+
+LOGIN_KEY = "listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config"
+
+
+@pytest.fixture
+def secured(kstore, tmp_path, monkeypatch):
+    """A stopped broker with the file of docs/security/setup.md, and with a backup."""
+    monkeypatch.chdir(tmp_path)
+    succeeds(kstore("certs", "localhost"))
+    succeeds(kstore("users", "add", "admin", "--password", "admin-secret", "--data-dir", "data"))
+    keys = {
+        "listeners": f"SASL_SSL://localhost:{free_port()}",
+        "ssl.keystore.type": "PEM",
+        "ssl.keystore.location": "certs/localhost.pem",
+        "sasl.enabled.mechanisms": "SCRAM-SHA-512",
+        "sasl.mechanism.inter.broker.protocol": "SCRAM-SHA-512",
+        LOGIN_KEY: "org.apache.kafka.common.security.scram.ScramLoginModule required;",
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users": "User:admin",
+        "kstore.backup": f"file://{tmp_path}/backup",
+        "kstore.restore.if.empty": "true",
+    }
+    return Node(tmp_path / "data", tmp_path, **keys)
+
+
+def test_one_run_lists_all_obstacles_of_a_secured_broker(kstore, secured, monkeypatch):
+    def assert_obstacles(*expected):
+        ran = join(kstore, secured)
+        assert ran.status, ran
+        for words, line in zip(expected, ran.err.splitlines()[1:], strict=True):
+            assert words in line
+
+    monkeypatch.setattr(steps, "SHORT_TIMEOUT_S", 0.1)
+    secured.configure({"zookeeper.connect": "127.0.0.1:1"})
+    keys = "zookeeper.set.acl", "ssl.truststore.location", LOGIN_KEY
+    assert_obstacles("remove kstore.backup, kstore.restore.if.empty", *keys, "zookeeper.connect")
+    take_new_file(kstore, secured)
+    login = secured.keys[LOGIN_KEY].replace(";", ' username="ann" password="p";')
+    secured.configure({"zookeeper.set.acl": "true", LOGIN_KEY: login})
+    assert_obstacles(*keys, "super.users")
+
+
+@marked(*with_zookeeper)
+def test_keys_and_login_of_the_manual_remove_all_obstacles(kstore, secured, tmp_path, monkeypatch):
+    section = (REPOSITORY / "docs/growing.md").read_text().partition("### A secured broker")[2]
+    keys, logins, _ = re.findall(r"```\w+\n(.*?)```", section, re.DOTALL)
+    (tmp_path / "jaas.conf").write_text(logins)
+    monkeypatch.setenv("KAFKA_OPTS", f"-Djava.security.auth.login.config={tmp_path}/jaas.conf")
+    with SaslZooKeeper(tmp_path / "zookeeper", *re.search(r'user_(\w+)="(.*?)"', logins).groups()) as zookeeper:
+        secured.configure({"zookeeper.connect": zookeeper.connect, LOGIN_KEY: None})
+        secured.file.write_text(secured.file.read_text() + keys)
+        take_new_file(kstore, secured)
+        assert "--config admin.properties" in succeeds(join(kstore, secured, "--execute")).out
 
 
 def test_acl_that_zookeeper_cannot_hold_is_refused(tmp_path):

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from kstore.cli.joining.obstacles import Obstacles
 from kstore.cli.terminal.output import some_of
 from kstore.cluster.image import ClusterImage, PartitionImage
 from kstore.cluster.metadata_log.metadata_load import read_image
@@ -56,30 +57,26 @@ class Directories:
                 locks.callback(DirLock(path).release)
             yield
 
-    def read_image(self) -> ClusterImage:
+    def read_image(self, obstacles: Obstacles) -> ClusterImage:
         """Each partition has a new leader epoch, because the broker may have crashed before its last records were
-        flushed. Refuses the losses and leftovers that only a standalone broker deals with at its start."""
+        flushed. The losses and leftovers that only a standalone broker deals with at its start are obstacles."""
         image = read_image(os.path.join(self._metadata_dir, str(METADATA_PARTITION)), self.node_id)
         places = [(key, f"{root}/{key}") for root in self._log_dirs for key in partitions_in(root)]
         homes = dict(places)
-        for key, path in places:
-            if not image.has_partition(key) or homes[key] != path:
-                raise ConfigError(f"{path} belongs to no topic, or exists twice. {START_FIRST}")
+        if strays := [path for key, path in places if not image.has_partition(key) or homes[key] != path]:
+            obstacles.add(f"log.dirs: {some_of(strays)} belongs to no topic, or exists twice. {START_FIRST}")
         for root in self._log_dirs:
             if os.path.exists(f"{root}/{ADOPT_FILE}"):
-                raise ConfigError(f"{root} is a restored backup: first run `kstore remote adopt` with the old file")
+                obstacles.add(f"{root} is a restored backup: first run `kstore remote adopt` with the old file")
         keys = (TopicPartition(name, index) for name, topic in image.topics.items() for index in topic.partitions)
         if missing := [str(key) for key in keys if key not in homes]:
-            raise ConfigError(f"log.dirs lacks {some_of(missing)}. {START_FIRST}")
-        topics = {
-            name: topic._replace(
-                partitions={
-                    index: self._led_anew(partition, topic.id, homes[TopicPartition(name, index)])
-                    for index, partition in topic.partitions.items()
-                }
-            )
-            for name, topic in image.topics.items()
-        }
+            obstacles.add(f"log.dirs lacks {some_of(missing)}. {START_FIRST}")
+        partitions = {name: dict(topic.partitions) for name, topic in image.topics.items()}
+        for (name, index), path in homes.items():
+            if image.has_partition(TopicPartition(name, index)):
+                with obstacles.noting():
+                    partitions[name][index] = self._led_anew(partitions[name][index], image.topics[name].id, path)
+        topics = {name: topic._replace(partitions=partitions[name]) for name, topic in image.topics.items()}
         return image._replace(topics=topics)
 
     def _led_anew(self, partition: PartitionImage, topic_id: bytes, path: str) -> PartitionImage:

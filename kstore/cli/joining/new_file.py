@@ -25,6 +25,8 @@ FACTORS = (
     "default.replication.factor",
     "min.insync.replicas",
 )
+# A broker of a cluster refuses these, because `kstore cluster backup` takes their place.
+BACKUP_KEYS = ("kstore.backup", "kstore.restore.if.empty")
 ID_KEYS = ("broker.id", "node.id")
 INTER_BROKER, INTER_BROKER_VERSION = "inter.broker.listener.name", "inter.broker.protocol.version"
 
@@ -34,6 +36,7 @@ def needed_changes(given: Mapping[str, str], image: ClusterImage, node_id: int) 
     unwanted = (*KRAFT_KEYS, *(f"listener.name.{name.lower()}." for name in controllers))
     changes: Changes = dict.fromkeys(key for key in given if key.startswith(unwanted))
     changes |= dict.fromkeys(key for key in FACTORS if given.get(key) == "1")
+    changes |= dict.fromkeys(key for key in BACKUP_KEYS if key in given)
     changes |= _id_changes(given, node_id)
     changes |= _listener_changes(given, controllers)
     if not given.get(INTER_BROKER_VERSION, "3.9").startswith("3.9"):
@@ -79,6 +82,12 @@ def _used_protocols(image: ClusterImage) -> Iterator[str]:
     has_settings = any(kind == GROUP_RESOURCE for kind, _ in image.configs)
     if image.features.get(SHARE_VERSION) or SHARE_GROUPS_TOPIC in image.topics or has_settings:
         yield "share"
+
+
+def changes_text(changes: Changes) -> str:
+    removed = [key for key, value in changes.items() if value is None]
+    written = [f"{key}={value}" for key, value in changes.items() if value is not None]
+    return "; ".join(f"{verb} {', '.join(keys)}" for verb, keys in (("remove", removed), ("set", written)) if keys)
 
 
 def can_append(path: str, given: Mapping[str, str], changes: Changes) -> bool:

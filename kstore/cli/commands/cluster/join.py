@@ -9,7 +9,7 @@ DESCRIPTION = """\
 Turns a stopped standalone broker into the first broker of a cluster. It moves the topics, settings, users,
 ACLs and quotas into ZooKeeper, and copies no record. FILE is the broker's configuration, with zookeeper.connect
 added. The command adds broker.id to it. If the file needs more changes, the command prints the new one.
-After an interruption, run it again.
+One run lists all obstacles that it can see. After an interruption, run it again.
 """
 EXAMPLES = """
 kstore cluster join --server-config server.properties             shows the plan, even while the broker runs
@@ -32,13 +32,11 @@ def add_join(group: Commands) -> None:
 
 def run(options: argparse.Namespace) -> int:
     from kstore.cli.joining.steps import join
-    from kstore.errors import ConfigError, DirectoryInUseError
+    from kstore.errors import ConfigError
 
     with reporting(options.server_config):
         try:
             join(options.server_config, executes=options.execute)
-        except DirectoryInUseError as error:
-            raise UsageError(f"{error}; stop the broker first") from None
         except ConfigError as error:
             raise UsageError(str(error)) from None
     return 0
