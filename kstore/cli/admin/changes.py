@@ -206,12 +206,16 @@ def delete_records(survey: Survey, offsets: Mapping[Key, range]) -> int:
         return sum(map(len, offsets.values()))
     (topic, number), code = failed[0], codes.get(failed[0])
     if code == ERROR_CODES["POLICY_VIOLATION"]:
-        raise CommandError(f"{topic} cannot be emptied while its cleanup.policy is only compact; set compact,delete")
+        raise CommandError(only_compacted_text(topic))
     cause = "its leader has not responded" if code is None else reason(code, None)
     if code == ERROR_CODES["KAFKA_STORAGE_ERROR"]:
         cause += " (its disk or remote storage has failed, and the deletion may still take effect)"
     kind = TimedOutError if code is None else type(refusal(code))
     raise kind(f"{topic}-{number}: {cause}; {len(keys) - len(failed)} of {len(keys)} partitions were emptied")
+
+
+def only_compacted_text(topic: str) -> str:
+    return f"{topic} cannot be emptied while its cleanup.policy is only compact; set compact,delete"
 
 
 def commit_offsets(

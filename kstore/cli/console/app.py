@@ -2,8 +2,10 @@
 
 import json
 import logging
+import secrets
 import threading
 import time
+from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
@@ -19,7 +21,7 @@ from starlette.staticfiles import StaticFiles
 from kstore.cli.clients.pool import NoResponseError, Pool
 from kstore.cli.clients.refusals import TimedOutError
 from kstore.cli.console import arguments, browsing, views
-from kstore.cli.console.writes import WRITES
+from kstore.cli.console.writes import WRITES, Plan
 from kstore.cli.inspection.monitor import MAX_PAUSE_S, MIN_PAUSE_S, Monitor
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.model import JsonObject
@@ -37,6 +39,8 @@ MAX_BODY_BYTES = 8 * 1024 * 1024
 MAX_WORKERS = 4
 # Older figures are not shown as current. The monitor pauses for at most half of this time.
 MAX_AGE_S = 2 * MAX_PAUSE_S
+# So many questions may await their confirmation. A plan may hold a record of some megabytes.
+MAX_PLANS = 16
 UNCONFIRMED = "The cluster has not confirmed the change in time. It may still happen, so check before you repeat it."
 
 
@@ -62,9 +66,12 @@ class Console:
         self._may_write = may_write
         self._monitor = Monitor(pool)
         self._is_due = threading.Event()
+        # By the id that the page sends to confirm one, the oldest first.
+        self._plans: OrderedDict[str, Plan] = OrderedDict()
         self._workers = CapacityLimiter(MAX_WORKERS)
         requests: dict[str, Callable[[Pool, JsonObject], JsonObject]] = {
             "configuration": views.configuration,
+            "ages": partial(views.lag_ages, self._monitor),
             "locate": browsing.locate,
             "records": partial(browsing.step, registry=registry),
             "older": partial(browsing.step_back, registry=registry),
@@ -120,11 +127,15 @@ class Console:
     def _write(self, pool: Pool, body: JsonObject) -> JsonObject:
         if not self._may_write:
             raise ReadOnlyError("this console only reads; start it with --write")
-        if (action := arguments.text(body, "action")) not in WRITES:
-            raise UsageError(f"action must be one of {', '.join(WRITES)}")
-        plan = WRITES[action](pool, body)
-        if body.get("confirmed") is not True:
-            return {"question": plan.question, "details": plan.details}
+        if (confirmed := arguments.optional(body, "confirmed", str)) is None:
+            if (action := arguments.text(body, "action")) not in WRITES:
+                raise UsageError(f"action must be one of {', '.join(WRITES)}")
+            self._plans[id := secrets.token_urlsafe()] = asked = WRITES[action](pool, body)
+            if len(self._plans) > MAX_PLANS:
+                self._plans.popitem(last=False)
+            return {"question": asked.question, "details": asked.details, "plan": id}
+        if (plan := self._plans.pop(confirmed, None)) is None:
+            raise CommandError("This question is no longer open, so nothing was changed now. Ask again.")
         try:
             return {"result": plan.carry_out(), "details": plan.details}
         except TimedOutError, NoResponseError:

@@ -67,6 +67,14 @@ def _is_row(row: object, length: int) -> bool:
     return isinstance(row, list) and len(row) == length and all(type(each) is int and 0 <= each < 2**63 for each in row)
 
 
+def partitions(body: JsonObject, name: str) -> list[int]:
+    """Numbers between commas or spaces. Empty for all partitions."""
+    words = (optional(body, name, str) or "").replace(",", " ").split()
+    if not all(re.fullmatch("[0-9]{1,10}", each) for each in words):
+        raise UsageError(f"{name} must be numbers such as 0, 3, not {body[name]!r:.60}")
+    return sorted(set(map(int, words)))
+
+
 def lines(body: JsonObject, name: str) -> list[tuple[str, str]]:
     """One KEY=VALUE in each line of a text."""
     pairs = [line.partition("=") for line in (optional(body, name, str) or "").splitlines() if line.strip()]

@@ -14,17 +14,16 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from kstore._native.batches.record import Record
 from kstore.cli.clients.pool import Pool
-from kstore.cli.clients.survey import Survey
 from kstore.cli.console import arguments
 from kstore.cli.console.last_matches import LastMatches
 from kstore.cli.console.query import Query
 from kstore.cli.inspection.offsets import offsets_at, read_bounds
 from kstore.cli.inspection.records import MAX_BYTES, Chunk, RangeReader, fetch, find_place
 from kstore.cli.inspection.transactions import read_open_transactions
-from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.places import Key, RequestedOffset
 from kstore.cli.values.json_lines import export_line
-from kstore.model import EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, READ_COMMITTED, JsonObject
+from kstore.model import EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, READ_COMMITTED, JsonObject, uuid_to_text
 
 if TYPE_CHECKING:
     from kstore.cli.values.registry import Registry
@@ -45,10 +44,10 @@ EDGE_RECORDS = 5
 def locate(pool: Pool, body: JsonObject) -> JsonObject:
     """The start and the end of each partition with a leader, as [partition, start, end], and open transactions.
 
-    The `ends` of an earlier result give the same ranges again, together with its `from_ms` for a time such as -1h.
+    The `starts` and `ends` of an earlier result give the same ranges again, without their `missing` offsets.
     """
     query, partition = Query(body, None), arguments.optional(body, "partition", int)
-    survey = Survey(pool, [query.topic])
+    survey = query.survey(pool)
     keys = survey.chosen(query.topic, [] if partition is None else [partition])
     bounds = read_bounds(survey, keys)
     without_archive = [key for key in keys if key in bounds and not bounds[key].is_first_known]
@@ -59,35 +58,52 @@ def locate(pool: Pool, body: JsonObject) -> JsonObject:
         key = (query.topic, each["partition"])
         bounds[key] = bounds[key]._replace(end_offset=bounds[key].within(each["first_offset"]))
     if (ends := arguments.dotted_offsets(body, "ends")) is not None:
-        earlier = {key: each._replace(end_offset=each.within(ends.get(key[1], 0))) for key, each in bounds.items()}
-        if any(each.offset_count for each in earlier.values()):  # Otherwise all those records were deleted.
-            bounds = earlier
+        bounds = {key: each._replace(end_offset=each.within(ends.get(key[1], 0))) for key, each in bounds.items()}
     if body.get("from") == LATEST:
         filled = sum(each.end_offset > each.first_offset for each in bounds.values())
         requested = RequestedOffset("offset", -max(MIN_LATEST, PAGE // max(1, filled)))
     else:
         requested = arguments.place(body, "from")
-    starts = find_place(survey, bounds, requested, query.isolation)
+    if (starts := arguments.dotted_offsets(body, "starts")) is None:
+        starts = {key[1]: offset for key, offset in find_place(survey, bounds, requested, query.isolation).items()}
+    ranges, missing = [], 0
+    for (_, number), each in sorted(bounds.items()):
+        wanted = range(starts.get(number, 0), each.end_offset if ends is None else ends.get(number, 0))
+        present = range(each.within(wanted.start), each.end_offset)
+        ranges.append([number, present.start, present.stop])
+        missing += max(0, len(wanted) - len(present))
     return {
-        "ranges": [[key[1], starts[key], each.end_offset] for key, each in sorted(bounds.items())],
+        "id": uuid_to_text(survey.topic_ids[query.topic]),
+        "partition_count": len(survey.topics[query.topic]),
+        "ranges": ranges,
+        "missing": missing,
         "from_ms": requested.number if requested.kind == "time" else None,
+        "until_ms": _until_ms(body, requested),
         "unreachable": [key[1] for key in keys if key not in bounds],
         "without_archive": [number for _, number in without_archive],
         "transactions": transactions,
     }
 
 
+def _until_ms(body: JsonObject, start: RequestedOffset) -> int | None:
+    if start.kind != "time" or not body.get("until"):
+        return None
+    if (until := arguments.place(body, "until")).kind != "time" or until.number <= start.number:
+        raise UsageError(f"the end must be a time after the start, not {body['until']!r:.60}")
+    return until.number
+
+
 def step(pool: Pool, body: JsonObject, registry: Registry | None = None) -> JsonObject:
     """At most a page of matching records, the oldest first, and [partition, next offset, end] of the responses."""
     query, positions = Query(body, registry), arguments.number_rows(body, "positions", "partition", "offset")
     follows = arguments.optional(body, "follow", bool)
-    survey = Survey(pool, [query.topic])
+    survey = query.survey(pool)
     chunks = fetch(
         survey,
         {(query.topic, number): offset for number, offset in positions},
         query.isolation,
         wait_ms=FOLLOW_WAIT_MS if follows else 0,
-        max_bytes=MAX_BYTES if query.has_conditions else BROWSING_BYTES,
+        max_bytes=MAX_BYTES if query.has_conditions or query.until_ms is not None else BROWSING_BYTES,
     )
     keeps_order, limit = not (query.has_conditions or follows), arguments.count(body, "limit", PAGE) or PAGE
     # Records and their unpacked batches may be large. So this pass keeps only places, and a second one cuts the chosen.
@@ -101,11 +117,14 @@ def step(pool: Pool, body: JsonObject, registry: Registry | None = None) -> Json
         if left := found[chunk.key][len(taken) :]:
             next_offsets[chunk.key] = left[0].offset
         rows |= {(chunk.key, each.offset): query.row(chunk.key[1], each) for each in _records_at(chunk, taken)}
-    # Retention has deleted the records at these offsets, or the topic was created again.
-    next_offsets |= offsets_at(survey, [each.key for each in chunks if each.is_out_of_range], EARLIEST_TIMESTAMP)
+    # The records at these offsets have been deleted.
+    firsts = offsets_at(survey, [each.key for each in chunks if each.is_out_of_range], EARLIEST_TIMESTAMP)
+    next_offsets |= firsts
     return {
         "records": [rows[each.key, each.offset] for each in page],
         "positions": [[each.key[1], next_offsets[each.key], each.end_offset] for each in chunks],
+        "firsts": [[key[1], offset] for key, offset in firsts.items()],
+        "partition_count": len(survey.topics[query.topic]),
         "undecoded": query.undecoded,
     }
 
@@ -143,7 +162,7 @@ def step_back(pool: Pool, body: JsonObject, registry: Registry | None = None) ->
     """
     query, rows = Query(body, registry), arguments.number_rows(body, "windows", "partition", "start", "end")
     windows = {(query.topic, number): range(start, end) for number, start, end in rows}
-    reader = RangeReader(Survey(pool, [query.topic]), windows, query.isolation)
+    reader = RangeReader(query.survey(pool), windows, query.isolation)
     matches, edges = LastMatches(windows, PAGE), {key: list[int]() for key in windows}
     deadline = time.monotonic() + STEP_S
     while reader.unread:
@@ -178,7 +197,7 @@ def download(pool: Pool, body: JsonObject, registry: Registry | None = None) -> 
     partition, size, lines = places[0][0], 0, list[str]()
     wanted = deque(offset for number, offset in places if number == partition)
     ranges = {(query.topic, partition): range(wanted[0], max(wanted) + 1)}
-    for _, record in RangeReader(Survey(pool, [query.topic]), ranges, query.isolation).fetch_once():
+    for _, record in RangeReader(query.survey(pool), ranges, query.isolation).fetch_once():
         if wanted and record.offset == wanted[0] and size < DOWNLOAD_STEP_BYTES:
             wanted.popleft()
             lines.append(export_line(partition, record, query.decode))

@@ -3,10 +3,13 @@
 from typing import TYPE_CHECKING
 
 from kstore._native.batches.record import Record
+from kstore.cli.clients.pool import Pool
+from kstore.cli.clients.survey import Survey
 from kstore.cli.console import arguments
+from kstore.cli.terminal.errors import UsageError
 from kstore.cli.values.decoder import FORMS, PARTS, Content, Decoder, undecoded
 from kstore.cli.values.filters import RecordFilter, in_any_case, parse_hex
-from kstore.model import READ_COMMITTED, READ_UNCOMMITTED, JsonObject
+from kstore.model import LONG_MAX, READ_COMMITTED, READ_UNCOMMITTED, JsonObject, uuid_to_text
 
 if TYPE_CHECKING:
     from kstore.cli.values.registry import Registry
@@ -21,6 +24,12 @@ class Query:
     def __init__(self, body: JsonObject, registry: Registry | None) -> None:
         """Raises UsageError."""
         self.topic = arguments.text(body, "topic")
+        self._topic_id = arguments.optional(body, "id", str)
+        # Timestamps need not rise with the offsets, so each record is compared with the times.
+        from_ms, self.until_ms = (arguments.optional(body, name, int) for name in ("from_ms", "until_ms"))
+        self._times = range(
+            -LONG_MAX - 1 if from_ms is None else from_ms, LONG_MAX if self.until_ms is None else self.until_ms
+        )
         self.isolation = READ_UNCOMMITTED if arguments.optional(body, "uncommitted", bool) else READ_COMMITTED
         forms = (arguments.choice(body, f"{part}_format", FORMS) for part in PARTS)
         self.decode = Decoder(self.topic, registry, *forms).decode
@@ -36,8 +45,17 @@ class Query:
         self.has_conditions = self._filters[0].has_conditions
         self.undecoded: str | None = None
 
+    def survey(self, pool: Pool) -> Survey:
+        """Raises CommandError, and UsageError if the topic is no longer the one whose offsets the page has."""
+        survey = Survey(pool, [self.topic])
+        if self._topic_id not in (None, uuid_to_text(survey.topic_ids[self.topic])):
+            raise UsageError(f"These records no longer exist, because {self.topic} was deleted and created again.")
+        return survey
+
     def is_match(self, record: Record) -> bool:
-        return any(each.is_match(record, self._decode_for_filter) for each in self._filters)
+        return record.timestamp in self._times and any(
+            each.is_match(record, self._decode_for_filter) for each in self._filters
+        )
 
     def _decode_for_filter(self, record: Record, part: str) -> Content | None:
         content = self.decode(record, part)

@@ -73,15 +73,16 @@ def test_topic_and_broker_say_how_safe_records_are(browser, console, run, topic)
     run("topics create @ -c cleanup.policy=compact -c retention.ms=7d -c flush.messages=1")
     browser.get(f"{console.url}#/topics/{topic}/configuration")
     browser.find(
-        "#safety", "survive a power cut, rest on one copy, and are deleted when a newer record has the same key"
+        "#safety", "survive a power cut, rest on one copy, and may be deleted when a newer record has the same key"
     )
     browser.find("tr", "retention.ms does not apply")
     run("topics alter @ -c cleanup.policy=delete -c retention.bytes=1GiB -c flush.messages=9")
     browser.find("#safety", "can be lost in a power cut", "after 7 days or when their partition exceeds 1.0 GiB")
+    browser.find("#safety", "whole segments, so records often stay longer, and a partition can exceed")
     browser.find("tr", "retention.ms 7 days")
     browser.find("a", "Overview").click()
     browser.find("td a", "Broker").click()
-    browser.find("#safety", "Unless a topic has its own settings", "power cut, rest on one copy, and are")
+    browser.find("#safety", "Unless a topic has its own settings", "power cut, rest on one copy, and ")
 
 
 def test_replicated_topic_names_the_copies_that_an_acknowledgement_needs(browser, kstore_cluster):
@@ -153,18 +154,19 @@ def test_list_shows_own_and_foreign_changes(browser, console, run, topic):
     run("produce @", [{"value": "later"}])
     browser.find(".records", "No records.")
     browser.find(".banner", "1 newer offset")
-    browser.refresh()
+    browser.find("a", "Show the latest records").click()
     browser.find("summary", "later")
 
 
 @pytest.mark.parametrize("api", ["CreateTopics", "Produce"])
 def test_change_that_times_out_is_shown_as_unconfirmed(browser, kstore_broker, api):
     kstore_broker.create_topic("t")
-    kstore_broker.faults.error("REQUEST_TIMED_OUT", api=api, after_work=True)
     with running_console(kstore_broker.bootstrap_servers, "--write") as console:
         browser.get(f"{console.url}#/topics{'/t' if api == 'Produce' else ''}")
         browser.find("button", "Produce a record" if api == "Produce" else "Create a topic").click()
         browser.keys("new", Keys.ENTER)
+        browser.find("dialog button", "Confirm")
+        kstore_broker.faults.error("REQUEST_TIMED_OUT", api=api, after_work=True)
         confirm(browser)
         assert "--timeout" not in browser.find("dialog", "It may still happen").text
         assert browser.all("dialog .bad") == []

@@ -8,28 +8,34 @@ const FIRST_REFRESH_MS = 200;
 const PAGE_TIMEOUT_MS = 4000;
 const BROKER_TIMEOUT_MS = 60_000;
 export const BAD_REQUEST = 400;
+const UNAUTHORIZED = 401;
 
-// The browser forgets the token with its last tab. A new tab asks the open ones for it.
+// The browser forgets the token with its last tab. A tab whose token is refused tries those of the other tabs.
 export const getToken = () => sessionStorage.getItem("token");
 export const setToken = (token) => sessionStorage.setItem("token", token);
 const tabs = new BroadcastChannel("token");
-const otherTabs = new Promise((resolve) => {
-  tabs.onmessage = ({ data: token }) => {
-    if (token && !getToken()) resolve(setToken(token));
-    else if (!token && getToken()) tabs.postMessage(getToken());
-  };
+const offered = new Set();
+tabs.onmessage = ({ data: token }) => (token ? offered.add(token) : getToken() && tabs.postMessage(getToken()));
+
+async function withToken(send) {
+  const own = getToken();
+  const response = await send(own);
+  if (response.status !== UNAUTHORIZED) return response;
   tabs.postMessage(null);
-  setTimeout(resolve, FIRST_REFRESH_MS);
-});
+  await pause(FIRST_REFRESH_MS);
+  for (const token of [...offered].filter((each) => each !== own)) {
+    const other = await send(token);
+    if (other.status !== UNAUTHORIZED) return setToken(token), other;
+  }
+  return response;
+}
 
 /** Returns the response's JSON. Throws an Error with its text, and with its `status` if the console has responded. */
 export async function ask(path, body, signal) {
-  if (!getToken()) await otherTabs;
-  const token = getToken();
-  const headers = { "Content-Type": "application/json", ...(token && { Authorization: `Bearer ${token}` }) };
   const timeout = AbortSignal.timeout(body ? BROKER_TIMEOUT_MS : PAGE_TIMEOUT_MS);
-  const options = { headers, signal: signal ? AbortSignal.any([signal, timeout]) : timeout, ...(body && { method: "POST", body: JSON.stringify(body) }) };
-  const response = await fetch(`api/${path}`, options).catch(() => {
+  const options = { signal: signal ? AbortSignal.any([signal, timeout]) : timeout, ...(body && { method: "POST", body: JSON.stringify(body) }) };
+  const headers = (token) => ({ "Content-Type": "application/json", ...(token && { Authorization: `Bearer ${token}` }) });
+  const response = await withToken((token) => fetch(`api/${path}`, { ...options, headers: headers(token) })).catch(() => {
     throw new Error("kstore console does not answer. Is it still running?");
   });
   const content = await response.json().catch(() => null);
@@ -74,6 +80,6 @@ export function usePage(page, name) {
   return {
     ...content,
     ...(!isOwn && { data: null, missing: null }),
-    ...(failure && { error: failure.message, needsToken: failure.status === 401, missing: null }),
+    ...(failure && { error: failure.message, needsToken: failure.status === UNAUTHORIZED, missing: null }),
   };
 }

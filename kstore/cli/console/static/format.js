@@ -26,7 +26,8 @@ export const time = known((milliseconds) => {
 
 export const duration = known((seconds) => {
   if (seconds < 90) return `${Math.max(0, Math.round(seconds))} s`;
-  return seconds < 5400 ? `${Math.round(seconds / 60)} min` : `${Math.round(seconds / 3600)} h`;
+  if (seconds < 5400) return `${Math.round(seconds / 60)} min`;
+  return seconds < 3 * 86400 ? `${Math.round(seconds / 3600)} h` : `${Math.round(seconds / 86400)} d`;
 });
 
 const TIME_UNITS = [["day", 86400000], ["hour", 3600000], ["minute", 60000], ["second", 1000]];

@@ -12,9 +12,12 @@ import { Badge, Field } from "./widgets.js";
 const SECTIONS = { overview: "Overview", topics: "Topics", groups: "Groups" };
 const PAGES = { overview: Overview, topics: Topics, topic: Topic, groups: Groups, group: Group, broker: Broker };
 
+/** The token of a printed address, or null for other text. */
+const tokenIn = (address) => (address.includes("#token=") ? new URLSearchParams(address.split("#").at(-1)).get("token") : null);
+
 function readRoute() {
   if (location.hash.startsWith("#token=")) {
-    setToken(decodeURIComponent(location.hash.slice("#token=".length)));
+    setToken(tokenIn(location.hash));
     history.replaceState(null, "", "#/overview");
   }
   const [path, search = ""] = location.hash.split(/\?(.*)/s);
@@ -45,15 +48,16 @@ function ThemeButton({ onChange }) {
 function TokenForm() {
   function submit(event) {
     event.preventDefault();
-    setToken(event.target.token.value.trim());
+    const typed = event.target.token.value.trim();
+    setToken(tokenIn(typed) ?? typed);
     location.reload();
   }
   return html`
     <h1>This console needs its token</h1>
     ${getToken() && html`<p class="banner bad" role="alert">The token is wrong, or from an earlier start.</p>`}
-    <p>Open the address that <code>kstore console</code> has printed, or enter the token from its file.</p>
+    <p>Open or paste the address that <code>kstore console</code> has printed, or enter the token from its file.</p>
     <form class="toolbar" onSubmit=${submit}>
-      <${Field} label="Token" wide><input name="token" type="password" pattern="[ -~]+" required autofocus /><//>
+      <${Field} label="Token or address" wide><input name="token" type="password" pattern="[ -~]+" required autofocus /><//>
       <button class="primary">Open</button>
     </form>`;
 }

@@ -3,7 +3,8 @@
 import { atLeast, count, link, named, number, rate, size, text, time } from "./format.js";
 import { html } from "./lib.js";
 import { Plot } from "./plot.js";
-import { Badge, Card, Meter, Table, Tile, numeric } from "./widgets.js";
+import { addressOfRecord } from "./records/address.js";
+import { Badge, Card, Meter, Table, Tile, minor, numeric } from "./widgets.js";
 
 export const TOPIC = { title: "Topic", key: "topic", cell: (row) => html`<a href=${link("topics", row.topic)}>${row.topic}</a>` };
 export const PARTITION = numeric("Partition", "partition", text);
@@ -36,13 +37,13 @@ const BROKERS = [
       <${Badge} tone=${row.state[1]}>${row.state[0]}<//>
       ${row.alive && row.controls && html`<${Badge} tone="accent">controller<//>`}`,
   },
-  { title: "Address", key: "address" },
-  { title: "Rack", key: "rack" },
-  { title: "Version", key: "version", cell: ({ version }) => html`<span title=${version}>${version?.replace(/\.post.*/, "+") ?? "–"}</span>` },
-  numeric("Leads", "leads"),
-  numeric("Replicas", "replicas"),
-  numeric("Out of sync", "out_of_sync"),
-  numeric("Logs", "size", size),
+  minor({ title: "Address", key: "address" }),
+  minor({ title: "Rack", key: "rack" }),
+  minor({ title: "Version", key: "version", cell: ({ version }) => html`<span title=${version}>${version?.replace(/\.post.*/, "+") ?? "–"}</span>` }),
+  minor(numeric("Leads", "leads")),
+  minor(numeric("Replicas", "replicas")),
+  minor(numeric("Out of sync", "out_of_sync")),
+  minor(numeric("Logs", "size", size)),
   {
     title: "Disk",
     key: "free",
@@ -63,7 +64,7 @@ const FAILING = [
   TOPIC,
   { title: "State", key: "state", cell: (row) => html`<${Badge} tone=${row.state === "under-replicated" ? "warn" : "bad"}>${row.state}<//>` },
   { title: "Cause", key: "cause" },
-  { title: "Partitions", key: "summary" },
+  minor({ title: "Partitions", key: "summary" }),
 ];
 
 const MOVES = [
@@ -81,10 +82,17 @@ const withLinks = (words) => words.split(/(docs\/[\w/-]+\.md)/).map((part, at) =
   at % 2 ? html`<a href="${part}" target="_blank">${part}</a>` : part));
 
 /** Text between backticks is a command. */
-const withCode = (words) => words.split("`").map((part, at) => (at % 2 ? html`<code>${part}</code>` : withLinks(part)));
+export const withCode = (words) => words.split("`").map((part, at) => (at % 2 ? html`<code>${part}</code>` : withLinks(part)));
+
+/** A problem of a single record leads to that record. */
+export function ProblemPlace({ topic, partition, first_offset, end_offset, place }) {
+  const isRecord = first_offset != null && end_offset === first_offset + 1;
+  const address = topic && (isRecord ? addressOfRecord({ topic }, { partition, offset: first_offset }) : link("topics", topic));
+  return address ? html`<a href=${address}>${place}</a>` : place;
+}
 
 function Problem({ row }) {
-  const place = row.topic ? html`<a href=${link("topics", row.topic)}>${row.place}</a>` : row.place;
+  const place = ProblemPlace(row);
   const facts = [
     row.since != null && `since ${time(row.since).slice(0, -4)} UTC`,
     row.unreadable && "cannot be read",

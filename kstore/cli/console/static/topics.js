@@ -8,7 +8,7 @@ import { PARTITION, REPLICAS, TOPIC } from "./overview.js";
 import { Plot } from "./plot.js";
 import { showPresentRecords } from "./records/address.js";
 import { Records } from "./records/page.js";
-import { Badge, Card, Field, Table, Tile, numeric, useFilter } from "./widgets.js";
+import { Badge, Card, Field, Table, Tile, minor, numeric, useFilter } from "./widgets.js";
 import { Write, numberOrNull } from "./write.js";
 
 function faults({ offline, failing }) {
@@ -18,16 +18,16 @@ function faults({ offline, failing }) {
 
 const isTiered = (row) => "archived" in row;
 
-const ARCHIVED = numeric("Archived", "archived", size, "In remote storage");
+const ARCHIVED = minor(numeric("Archived", "archived", size, "In remote storage"));
 
 const TOPICS = [
   TOPIC,
-  numeric("Partitions", "partitions"),
-  numeric("Replicas", "replicas"),
+  minor(numeric("Partitions", "partitions")),
+  minor(numeric("Replicas", "replicas")),
   numeric("Records", "records", number, "Offsets from the first to the end. Transaction markers and compacted records count too"),
-  numeric("Size", "size", size, "One copy"),
+  minor(numeric("Size", "size", size, "One copy")),
   ARCHIVED,
-  numeric("Records/s", "rate", rate),
+  minor(numeric("Records/s", "rate", rate)),
   {
     title: "State",
     key: "failing",
@@ -39,9 +39,9 @@ const PARTITIONS = [
   PARTITION,
   { title: "Leader", key: "leader", cell: (row) => (row.leader < 0 ? html`<${Badge} tone="bad">offline<//>` : `broker ${row.leader}`) },
   REPLICAS,
-  numeric("First offset", "first_offset"),
+  minor(numeric("First offset", "first_offset")),
   numeric("End offset", "end_offset"),
-  numeric("Size", "size", size),
+  minor(numeric("Size", "size", size)),
 ];
 
 const Create = () => html`
@@ -102,7 +102,7 @@ export function Topic({ data, tab, parameters, mayWrite }) {
     <div class="toolbar">
       <h1><a href="#/topics">Topics</a> / <bdi>${topic}</bdi></h1>
       <span class="spring" />
-      ${mayWrite && html`
+      ${mayWrite && !data.internal && html`
         <${Produce} topic=${topic} />
         <${Write} title="Empty the topic" action="empty" onChange=${showPresentRecords} request=${() => ({ topic })} isDangerous />`}
     </div>

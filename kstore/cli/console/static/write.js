@@ -15,13 +15,13 @@ export function Write({ title, action, request, isDangerous, onChange, children 
   // The request that waits for its response.
   const [sent, setSent] = useState(null);
   const isChanging = Boolean(sent?.confirmed);
-  useLayoutEffect(() => dialog.current.querySelector("[data-first]")?.focus(), [step.question, step.result]);
+  useLayoutEffect(() => dialog.current.querySelector(step.question || step.result ? "[data-first]" : ":is(input, select)")?.focus(), [step.question, step.result]);
 
   async function send(body) {
     const { signal } = (control.current = new AbortController());
     setSent(body);
     try {
-      setStep({ ...(await ask("write", body, signal)), body });
+      setStep(await ask("write", body, signal));
     } catch (error) {
       if (signal.aborted) return;
       const isUnknown = body.confirmed && !error.status;
@@ -35,7 +35,6 @@ export function Write({ title, action, request, isDangerous, onChange, children 
   const plan = () => send({ action, ...request(Object.fromEntries(new FormData(form()))) });
 
   function open() {
-    form().reset();
     dialog.current.showModal();
     if (!children) plan();
   }
@@ -47,7 +46,9 @@ export function Write({ title, action, request, isDangerous, onChange, children 
     forget();
   }
 
+  /** The form keeps what was typed until its change is made. */
   function forget() {
+    if (step.result) form().reset();
     control.current?.abort();
     setSent(null);
     setStep({});
@@ -61,7 +62,7 @@ export function Write({ title, action, request, isDangerous, onChange, children 
   function submit(event) {
     event.preventDefault();
     if (sent) return;
-    if (step.question) send({ ...step.body, confirmed: true });
+    if (step.question) send({ confirmed: step.plan });
     else plan();
   }
 
@@ -77,6 +78,7 @@ export function Write({ title, action, request, isDangerous, onChange, children 
         ${step.details?.length > 0 && html`<ul class="details">${step.details.map((line) => html`<li>${line}</li>`)}</ul>`}
         <div class="buttons">
           <button type="button" data-first=${words ? "" : null} disabled=${isChanging} onClick=${close}>${step.result ? "Close" : "Cancel"}</button>
+          ${isAsking && children && html`<button type="button" disabled=${isChanging} onClick=${forget}>Back</button>`}
           ${!step.result && html`
             <button class=${isAsking && isDangerous ? "danger" : "primary"} aria-busy=${Boolean(sent)}
               onClick=${(event) => isAsking && event.detail > 1 && event.preventDefault()}>${isAsking ? "Confirm" : "Continue"}</button>`}

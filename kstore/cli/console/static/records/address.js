@@ -9,8 +9,8 @@ export function addressOf(topic, parameters) {
   return link("topics", topic, "records") + (search && `?${search}`);
 }
 
-export function addressOfRecord({ topic, key_format, value_format, uncommitted }, { partition, offset }) {
-  return addressOf(topic, { partition: String(partition), start: "record", place: String(offset), key_format, value_format, uncommitted });
+export function addressOfRecord({ topic, id, key_format, value_format, uncommitted }, { partition, offset }) {
+  return addressOf(topic, { partition: String(partition), start: "record", place: String(offset), key_format, value_format, uncommitted, id });
 }
 
 /** The same address reads the records again. */
@@ -19,8 +19,14 @@ export function go(address) {
   else location.hash = address;
 }
 
-/** Reads the records again, up to the present ends. */
-export const showPresentRecords = () => go(location.hash.replace(/&ends=[^&]*|\bends=[^&]*&?/, ""));
+/** The address without the topic's id and the offsets that tie it to the records of an earlier time. */
+export function presentAddress() {
+  const [path, search = ""] = location.hash.split(/\?(.*)/s);
+  const kept = String(new URLSearchParams([...new URLSearchParams(search)].filter(([name]) => !["id", "starts", "ends"].includes(name))));
+  return path + (kept && `?${kept}`);
+}
+
+export const showPresentRecords = () => go(presentAddress());
 
 export const withDefaults = (parameters) => ({ ...DEFAULTS, ...parameters });
 

@@ -6,9 +6,10 @@ import { addressOf, go, withDefaults } from "./address.js";
 
 const STARTS = { latest: "Latest records", beginning: "Beginning", offset: "Offset", time: "Time", record: "One record" };
 const FORMS = { auto: "Automatic", text: "Text", json: "JSON", hex: "Hex", int32: "32-bit integer", int64: "64-bit integer" };
+const TIME = { type: "text", pattern: "(?!-?[0-9]+$).+" };
 const PLACES = {
   offset: { label: "Offset", type: "number", placeholder: "0" },
-  time: { label: "Time, UTC", type: "text", placeholder: "-1h or 2024-05-01 12:00", pattern: "(?!-?[0-9]+$).+" },
+  time: { label: "Time, UTC", placeholder: "-1h or 2024-05-01 12:00", ...TIME },
   record: { label: "Offset", type: "number", min: 0 },
 };
 
@@ -34,6 +35,7 @@ export function Form({ topic, parameters, partitionCount }) {
           <select ...${bound("start")} onChange=${(event) => set({ start: event.target.value, place: "" })}>${options(STARTS)}</select>
         <//>
         ${label && html`<${Field} key=${values.start} label=${label}><input required ...${place} ...${bound("place")} /><//>`}
+        ${values.start === "time" && html`<${Field} key="until" label="Until, UTC"><input placeholder="the end" ...${TIME} ...${bound("until")} /><//>`}
         <${Field} key="partition" label="Partition"><input type="number" min="0" max=${partitionCount - 1} placeholder="all" ...${bound("partition")} /><//>
         <${Field} key="search" label="Search in keys, values and headers" wide><input type="search" placeholder="text  ( / )" ...${bound("search")} /><//>
         <button class="primary">Show</button>

@@ -18,6 +18,7 @@ export class Forward extends Reading {
 
   async advance(ranges, limit) {
     const found = await this.ask("records", { positions: ranges.map((each) => [each.partition, each.position]), limit });
+    this.noteFirsts(found.firsts);
     const moved = found.positions.filter(([partition, position]) => this.ranges.get(partition).position !== position);
     for (const [partition, position] of moved) this.ranges.get(partition).position = position;
     return { ...found, hasMoved: moved.length > 0 };
@@ -33,11 +34,17 @@ export class Forward extends Reading {
 
 /** The places of all matches in the ranges of a reading, without their content. */
 export async function allPlaces(reading, signal, onCount) {
-  const { query, ranges } = reading;
+  const { query, ranges, deleted } = reading;
   const places = [];
-  let open = [...ranges.values()].filter(({ start, end }) => start < end).map(({ partition, start }) => [partition, start]);
+  let open = [...ranges.values()].map((range) => [range.partition, Math.max(range.start, reading.firstOf(range))]);
+  open = open.filter(([partition, position]) => position < ranges.get(partition).end);
   while (open.length) {
-    const { records, positions, undecoded } = await ask("records", { ...query, positions: open }, signal);
+    const { records, positions, firsts, undecoded } = await ask("records", { ...query, positions: open }, signal);
+    reading.noteFirsts(firsts);
+    if (firsts.length && reading.deleted > deleted) {
+      reading.onChange();
+      throw new Error("Some of these records have been deleted. Download again to get the others.");
+    }
     if (undecoded && !reading.undecoded) {
       reading.undecoded = undecoded;
       reading.onChange();
@@ -58,11 +65,35 @@ export class Following extends Forward {
   hasMore = true;
   moreTitle = null;
   skipped = 0;
+  /** The number of records that have arrived. Only the last ones are kept. */
+  count = 0;
+  /** The partitions whose leader has not sent the last response. */
+  silent = [];
   #arrived = [];
+  #unread = 0;
+
+  /** Only the offsets that were deleted before they were read. */
+  get deleted() {
+    return this.#unread;
+  }
+
+  noteFirsts(firsts) {
+    for (const [partition, first] of firsts) this.#unread += Math.max(0, first - this.ranges.get(partition).position);
+  }
+
+  #addPartitions(count) {
+    for (; this.query.partition == null && this.partitionCount < count; this.partitionCount++) {
+      this.ranges.set(this.partitionCount, { partition: this.partitionCount, ...this.newRange(0, 0) });
+    }
+  }
 
   /** Jumps to the end of a topic that is faster than the page. A search leaves nothing out. */
   async step() {
-    const { records, positions, hasMoved } = await this.advance([...this.ranges.values()], PAGE);
+    const { records, positions, partition_count, hasMoved } = await this.advance([...this.ranges.values()], PAGE);
+    const answered = new Set(positions.map(([partition]) => partition));
+    this.silent = [...this.ranges.keys()].filter((partition) => !answered.has(partition));
+    this.#addPartitions(partition_count);
+    this.count += records.length;
     this.#arrived = [...this.#arrived, ...records].slice(-KEPT_WHILE_FOLLOWING);
     this.records = this.#arrived.toSorted(newestFirst);
     const behind = positions.reduce((sum, [, position, end]) => sum + Math.max(0, end - position), 0);

@@ -2,7 +2,7 @@
 
 import { count, named, number, time } from "../format.js";
 import { html, useEffect, useLayoutEffect, useMemo, useState } from "../lib.js";
-import { addressOf, queryOf, showPresentRecords } from "./address.js";
+import { addressOf, presentAddress, queryOf, showPresentRecords } from "./address.js";
 import { Backward, Single } from "./backward.js";
 import { Download, jsonLines } from "./download.js";
 import { Form } from "./form.js";
@@ -20,7 +20,8 @@ function newReading(query, onChange) {
 /** The name of a file and its button say whether it has all records. */
 function Downloads({ reading, records }) {
   const { query, hasMore, isWhole } = reading;
-  const isAll = !hasMore && isWhole && !reading.undecoded;
+  const lacksNone = !reading.undecoded && !reading.deleted;
+  const isAll = !hasMore && isWhole && lacksNone;
   const name = (isComplete) => `${query.topic}${isComplete ? "" : "-part"}.jsonl`;
   const readAll = async (signal, onCount) => jsonLines(query, await allPlaces(reading, signal, onCount), signal);
   return html`
@@ -28,15 +29,16 @@ function Downloads({ reading, records }) {
       Download ${isAll ? count(records.length, "record") : `only the ${number(records.length)} listed`}
     <//>
     ${hasMore && isWhole && !query.follow && html`
-      <${Download} key="all" name=${name(!reading.undecoded)} read=${readAll}>Download all ${reading.hasConditions ? "matches" : "records"}<//>`}`;
+      <${Download} key="all" name=${name(lacksNone)} read=${readAll}>Download all ${reading.hasConditions ? "matches" : "records"}<//>`}`;
 }
 
 function Progress({ reading, records, onContinue }) {
   const { query, done, total, isRunning } = reading;
   const found = count(records.length, reading.hasConditions ? "matching record" : "record");
   const skipped = reading.skipped > 0 && `, ${count(reading.skipped, "offset")} skipped to keep up`;
-  const detail = query.follow ? skipped : `, ${number(done)} of ${count(total, "offset")} read`;
-  const state = isRunning ? (query.follow ? "Following" : "Reading") : reading.hasMore ? "Paused" : reading.isWhole ? "Complete" : "Incomplete";
+  const kept = reading.count > reading.records.length && `, the last of ${number(reading.count)}`;
+  const detail = query.follow ? [kept, skipped] : `, ${number(done)} of ${count(total, "offset")} read`;
+  const state = isRunning ? (query.follow ? "Following" : "Reading") : reading.hasMore ? "Paused" : reading.isWhole && !reading.deleted ? "Complete" : "Incomplete";
   const note = state === "Paused" && !query.follow && reading.hasConditions && ". More may match";
   return html`
     <div class="toolbar">
@@ -54,13 +56,19 @@ function Transaction({ transactional_id, producer_id, started_ms, partition, fir
   return html`The open transaction <bdi>${name}</bdi> hides ${count(held_back, "offset")} of partition ${partition}, from ${first_offset} on.${since}<br />`;
 }
 
+const PresentLink = ({ children }) => html`
+  <a href=${presentAddress()} onClick=${(event) => (event.preventDefault(), showPresentRecords())}>${children}</a>`;
+
 /** `openNow` has the present transactions of the topic, for a reading that follows. */
-function Notices({ reading, openNow }) {
-  const { query, error, unreachable, withoutArchive, undecoded } = reading;
+function Notices({ reading, openNow, mayBeCompacted }) {
+  const { query, error, withoutArchive, undecoded, deleted } = reading;
+  const unreachable = [...reading.unreachable, ...(reading.silent ?? [])];
   const transactions = query.follow && !query.uncommitted ? openNow.filter((each) => reading.ranges?.has(each.partition)) : reading.transactions;
   const more = transactions.length - SHOWN_TRANSACTIONS;
   return html`
-    ${error && html`<p class="banner bad" role="alert">${error}</p>`}
+    ${error && html`<p class="banner bad" role="alert">${error}${query.id && !reading.isRunning && html`${" "}<${PresentLink}>Show the present records<//>`}</p>`}
+    ${deleted > 0 && html`<p class="banner warn">The records at ${count(deleted, "offset")} of this list are missing, because they have been deleted.</p>`}
+    ${mayBeCompacted && html`<p class="banner">The topic is compacted, so records may have been removed since this address was made.</p>`}
     ${unreachable.length > 0 && html`<p class="banner warn">The records of ${named("partition", unreachable)} are missing, because ${unreachable.length > 1 ? "they have" : "it has"} no leader that responds.</p>`}
     ${withoutArchive.length > 0 && html`<p class="banner warn">The archived records of ${named("partition", withoutArchive)} are missing until the remote storage responds.</p>`}
     ${undecoded && html`<p class="banner warn">Matches may be missing, because some records are not decoded: ${undecoded}</p>`}
@@ -72,7 +80,8 @@ function Notices({ reading, openNow }) {
       </p>`}`;
 }
 
-function emptyText({ isRunning, hasMore, hasConditions, query }) {
+function emptyText({ isRunning, hasMore, hasConditions, query, error }) {
+  if (error && !isRunning) return "No records.";
   if (hasMore) return isRunning ? "Waiting for records…" : "No records so far.";
   if (hasConditions) return "No record matches.";
   return query.start === "record" ? `No record at offset ${query.place}. It may be deleted, compacted or not committed.` : "No records.";
@@ -86,7 +95,7 @@ function countNewer({ keepsEnds, ranges, query }, { rows, transactions }) {
   return rows.reduce((sum, row) => sum + Math.max(0, newer(row)), 0);
 }
 
-export function Records({ topic, data, parameters }) {
+export function Records({ topic, data, parameters, configuration }) {
   const [, redraw] = useState();
   const [attempt, retry] = useState();
   const reading = useMemo(() => newReading(queryOf(topic, parameters), () => redraw({})), [parameters, attempt]);
@@ -118,6 +127,8 @@ export function Records({ topic, data, parameters }) {
   }
 
   const firstOffsets = new Map(data.rows.map((row) => [row.partition, row.first_offset ?? 0]));
+  reading.firstOffsets = firstOffsets;
+  const isCompacted = configuration.configs?.find((row) => row.key === "cleanup.policy")?.value?.includes("compact");
   const records = reading.records.filter((each) => !(each.offset < firstOffsets.get(each.partition)));
   const rows = useMemo(
     () => records.map((each) => html`<${Record} key="${each.partition}-${each.offset}" record=${each} query=${reading.query} />`),
@@ -127,13 +138,11 @@ export function Records({ topic, data, parameters }) {
   return html`
     <${Form} topic=${topic} parameters=${parameters} partitionCount=${data.partitions} />
     <${Progress} reading=${reading} records=${records} onContinue=${readMore} />
-    <${Notices} reading=${reading} openNow=${data.transactions} />
+    <${Notices} reading=${reading} openNow=${data.transactions} mayBeCompacted=${isCompacted && Boolean(parameters.ends)} />
     ${newer > 0 && html`
       <p class="banner">
         The topic has ${count(newer, "newer offset")}.${" "}
-        <a href=${addressOf(topic, { ...shown.parameters, ends: null })} onClick=${(event) => (event.preventDefault(), showPresentRecords())}>
-          ${reading.query.start === "latest" ? "Show the latest records" : "Read up to the present end"}
-        </a>
+        <${PresentLink}>${reading.query.start === "latest" ? "Show the latest records" : "Read up to the present end"}<//>
       </p>`}
     <section class="card records" aria-label="Records">
       <div class="line heading">

@@ -22,7 +22,10 @@ export class Reading {
   ranges = null;
   /** The parameters with which the address shows the same records later. */
   pins = null;
+  /** Partition -> its first offset in the latest figures of the page. */
+  firstOffsets = new Map();
   #control = null;
+  #missing = 0;
 
   constructor(query, onChange) {
     this.query = query;
@@ -84,12 +87,35 @@ export class Reading {
     return !this.unreachable.length && !this.withoutArchive.length;
   }
 
+  /** The offsets of the chosen range that were deleted after the address was made, or after the reading began. */
+  get deleted() {
+    return this.#missing + this.sum((range) => Math.max(0, Math.min(this.firstOf(range), range.end) - range.start));
+  }
+
+  firstOf({ partition, first = 0 }) {
+    return Math.max(first, this.firstOffsets.get(partition) ?? 0);
+  }
+
+  /** `firsts` has the new first offset of each partition in which a step has met deleted records. */
+  noteFirsts(firsts) {
+    for (const [partition, first] of firsts) this.ranges.get(partition).first = first;
+  }
+
   async locate() {
-    const { ranges, from_ms, unreachable, without_archive, transactions } = await this.ask("locate", { from: this.from });
+    const found = await this.ask("locate", { from: this.from });
+    const { id, ranges, from_ms, until_ms, unreachable } = found;
+    const isPinned = Boolean(this.query.ends);
+    this.query = { ...this.query, id, from_ms, until_ms };
     this.ranges = new Map(ranges.map(([partition, start, end]) => [partition, { partition, ...this.newRange(start, end) }]));
-    [this.unreachable, this.withoutArchive, this.transactions] = [unreachable, without_archive, transactions];
-    const ends = [];
-    for (const [partition, , end] of ranges) ends[partition] = end;
-    if (this.keepsEnds) this.pins = { ends: this.total && !unreachable.length ? ends.join(".") : null, ...(from_ms != null && { place: time(from_ms) }) };
+    [this.unreachable, this.withoutArchive, this.transactions] = [unreachable, found.without_archive, found.transactions];
+    [this.#missing, this.partitionCount] = [found.missing, found.partition_count];
+    if (!this.keepsEnds || isPinned) return;
+    const [starts, ends] = [[], []];
+    for (const [partition, start, end] of ranges) [starts[partition], ends[partition]] = [start, end];
+    this.pins = {
+      ...(from_ms != null && { place: time(from_ms) }),
+      ...(until_ms != null && { until: time(until_ms) }),
+      ...(this.total && !unreachable.length && { id, starts: starts.join("."), ends: ends.join(".") }),
+    };
   }
 }

@@ -60,9 +60,10 @@ function Preview({ data, search }) {
   if (!data) return html`<i>null</i>`;
   if (data.hex) return html`<i>hex </i>${data.hex.slice(0, PREVIEW_LENGTH)}`;
   const text = readable(data);
-  const found = search ? text.toLowerCase().indexOf(search.toLowerCase()) : -1;
-  if (found < 0) return text.slice(0, PREVIEW_LENGTH);
-  const [start, end] = [Math.max(0, found - 40), found + search.length];
+  // Lower case has another length for some letters, so the text itself is searched.
+  const match = search && new RegExp(search.replace(/[\\^$.*+?()[\]{}|/]/g, "\\$&"), "iu").exec(text);
+  if (!match) return text.slice(0, PREVIEW_LENGTH);
+  const [found, start, end] = [match.index, Math.max(0, match.index - 40), match.index + match[0].length];
   const after = text.slice(end, end + PREVIEW_LENGTH);
   return html`${start > 0 && "…"}${text.slice(start, found)}<mark>${text.slice(found, end)}</mark>${after}`;
 }
