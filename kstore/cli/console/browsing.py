@@ -67,9 +67,9 @@ def locate(pool: Pool, body: JsonObject) -> JsonObject:
     if (starts := arguments.dotted_offsets(body, "starts")) is None:
         starts = {key[1]: offset for key, offset in find_place(survey, bounds, requested, query.isolation).items()}
     ranges, missing = [], 0
-    for (_, number), each in sorted(bounds.items()):
-        wanted = range(starts.get(number, 0), each.end_offset if ends is None else ends.get(number, 0))
-        present = range(each.within(wanted.start), each.end_offset)
+    for (_, number), known in sorted(bounds.items()):
+        wanted = range(starts.get(number, 0), known.end_offset if ends is None else ends.get(number, 0))
+        present = range(known.within(wanted.start), known.end_offset)
         ranges.append([number, present.start, present.stop])
         missing += max(0, len(wanted) - len(present))
     return {

@@ -96,7 +96,9 @@ def _present_trend(monitor: Monitor, row: JsonObject) -> float | None:
         return trend
     points = zip(*monitor.history.points(("group", row["group"])), strict=True)
     known = [(time_s, lag) for time_s, lag in points if time_s is not None and lag is not None]
-    recent = [each for each in known[:-2] if row["members"] and each[0] >= known[-1][0] - RECENT_S] + known[-2:]
+    recent: list[tuple[float, float]] = [
+        each for each in known[:-2] if row["members"] and each[0] >= known[-1][0] - RECENT_S
+    ] + known[-2:]
     if len(recent) < 2 or any(later < earlier for (_, earlier), (_, later) in pairwise(recent)):
         return trend
     return (recent[-1][1] - recent[0][1]) / (recent[-1][0] - recent[0][0])

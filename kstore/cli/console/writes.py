@@ -105,7 +105,7 @@ def empty(pool: Pool, body: JsonObject) -> Plan:
         return f"Emptied {topic}: {deleted} deleted."
 
     count = count_text(sum(map(len, offsets.values())), "offset")
-    return Plan(f"Delete all records that {topic} has now ({count})? This cannot be undone.", carry_out)
+    return Plan(f"Delete all records of {topic} ({count})? This cannot be undone.", carry_out)
 
 
 def reset(pool: Pool, body: JsonObject) -> Plan:
