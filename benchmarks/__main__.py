@@ -42,6 +42,7 @@ BENCHMARKS = {
     "export": Benchmark("tools.export", "`cluster export` and `cluster import` with 200 and 2,000 topics and groups"),
     "commands": Benchmark("tools.commands", "`kstore produce` and `consume` beside an earlier release (3 minutes)"),
     "forward": Benchmark("tools.forward", "`kstore forward` on loopback, on a slow link and while idle (2 minutes)"),
+    "saving": Benchmark("tools.saving", "`kstore consume -o FILE.parquet` beside kcat (1 minute)"),
     "join": Benchmark("tools.join", "the pause of a producer while its broker joins a cluster (1 minute)"),
     "release": Benchmark("library.library_releases", "the library beside an earlier release"),
     "idle-workers": Benchmark("library.idle_workers", "the CPU time and the wake-up of idle asyncio workers"),

@@ -8,6 +8,7 @@ from kstore.cli.terminal.progress import Progress
 from kstore.client.stores.archive_files import ArchiveFiles, with_new_write_id
 from kstore.client.stores.background import map_ahead
 from kstore.client.stores.catalog import ArchivedTopic
+from kstore.log.storage.directory import shell_word
 from kstore.remote.envelope import DamagedArchiveError
 from kstore.remote.manifest import Manifest
 from kstore.remote.names import SAVED_SUFFIX, parse_object_name, parse_partition
@@ -26,7 +27,7 @@ def choose_saved(source: ArchivedTopic, addresses: Sequence[str]) -> dict[int, s
         partition = parse_partition(folder)
         is_saved = parse_object_name(name) is not None and name.partition(".")[1:] == (".", SAVED_SUFFIX[1:])
         if partition is None or not is_saved or source.files(partition).read_manifest(name) is None:
-            listing = f"kstore remote list {source.store.address} {source.full_name}"
+            listing = f"kstore remote list {shell_word(source.store.address)} {source.full_name}"
             raise UsageError(f"{address} is not a saved manifest of {source.name}; `{listing}` shows them")
         if chosen.setdefault(partition, name) != name:
             raise UsageError(f"--manifest names two manifests of partition {partition}")

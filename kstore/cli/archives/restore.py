@@ -30,6 +30,7 @@ from kstore.client.stores.later_objects import with_later_objects
 from kstore.client.stores.store import ObjectStore
 from kstore.cluster import tiered
 from kstore.common.units import size_text
+from kstore.log.storage.directory import shell_word
 from kstore.model import LATEST_TIMESTAMP
 from kstore.remote.manifest import Manifest
 from kstore.remote.names import RESTORE_NOTE, RESTORED
@@ -74,7 +75,7 @@ def check_cluster(store: ObjectStore, survey: Survey) -> None:
     if not is_initialized(store, cluster_id):
         raise CommandError(
             f"{address} is not initialized for cluster {cluster_id}. If all its brokers have this address in"
-            f" rsm.config.url, run `kstore remote init {address}` first"
+            f" rsm.config.url, run `kstore remote init {shell_word(address)}` first"
         )
     if address.startswith("file://") and os.geteuid() == 0:
         folder = f"{address.removeprefix('file://')}/{cluster_id}"

@@ -9,7 +9,7 @@ from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.options import add_connection
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json, integer
 from kstore.cli.terminal.errors import UsageError
-from kstore.cli.terminal.output import Column, print_table
+from kstore.cli.terminal.output import Column, one_line, print_table
 from kstore.cluster.access.users import MECHANISM_IDS, MECHANISMS
 from kstore.common.local_path import local_path
 from kstore.protocol.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
@@ -118,7 +118,7 @@ def run_add(options: argparse.Namespace) -> int:
         )
         with ClusterClient.from_options(options) as client:
             alter(client, AlterUserScramCredentialsRequest(upsertions=[upsertion]))
-    print(f"stored the {mechanism} password of {options.name}")
+    print(f"stored the {mechanism} password of {one_line(options.name)}")
     return 0
 
 
@@ -131,7 +131,7 @@ def run_delete(options: argparse.Namespace) -> int:
         for number in [MECHANISM_IDS[options.mechanism]] if options.mechanism else stored:
             deletion = AlterUserScramCredentialsRequest.ScramCredentialDeletion(name=options.name, mechanism=number)
             alter(client, AlterUserScramCredentialsRequest(deletions=[deletion]))
-            print(f"deleted the {MECHANISMS[number]} password of {options.name}")
+            print(f"deleted the {MECHANISMS[number]} password of {one_line(options.name)}")
     return 0
 
 

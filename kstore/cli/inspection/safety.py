@@ -1,4 +1,4 @@
-"""Says in one sentence whether records survive a power cut, on how many copies they rest, and when they are deleted."""
+"""Says briefly whether records survive a power cut, on how many copies they rest, and when they are deleted."""
 
 from collections.abc import Collection, Iterable, Mapping
 
@@ -16,6 +16,7 @@ FLUSH, MIN_ISR, RETENTION_MS, RETENTION_BYTES = (
     "retention.bytes",
 )
 KEYS = [FLUSH, POLICY, RETENTION_MS, RETENTION_BYTES]
+KEPT = "are kept until you delete them"
 TIME_UNITS = (("day", 86_400_000), ("hour", 3_600_000), ("minute", 60_000), ("second", 1000), ("millisecond", 1))
 
 
@@ -35,7 +36,8 @@ def describe_topic(survey: Survey, topic: str, rows: Iterable[JsonObject]) -> st
         required = 1 if min_isr["source"] == DEFAULT and fewest < 3 else min(fewest, int(min_isr["value"]))
         copies += f" (at least {required} with acks=all)"
     deletion = " or, with another leader, ".join(sorted(set(map(_deletion_text, values))))
-    return f"Acknowledged records {_power_cut_text(values, has_all=has_all)}, {copies}, and {deletion}."
+    power_cut = _power_cut_text(values, has_all=has_all)
+    return f"Acknowledged records {power_cut}, {copies}, and {deletion}.{_delay_text(values)}"
 
 
 def describe_broker(survey: Survey, broker: int, rows: Iterable[JsonObject]) -> str:
@@ -46,6 +48,7 @@ def describe_broker(survey: Survey, broker: int, rows: Iterable[JsonObject]) -> 
     return (
         f"Unless a topic has its own settings, acknowledged records {_power_cut_text([values], has_all=True)},"
         f" {_copies_text(counts or {int(given.get('default.replication.factor', 1))})}, and {_deletion_text(values)}."
+        f"{_delay_text([values])}"
     )
 
 
@@ -70,4 +73,11 @@ def _deletion_text(values: Mapping[str, str]) -> str:
         reasons.append(f"when their partition exceeds {size_text(size)}")
     if "compact" in policy:
         reasons.append("when a newer record has the same key")
-    return f"are deleted {' or '.join(reasons)}" if reasons else "are kept until you delete them"
+    return f"may be deleted {' or '.join(reasons)}" if reasons else KEPT
+
+
+def _delay_text(values: Iterable[Mapping[str, str]]) -> str:
+    """A limit only allows a deletion. It is neither the greatest age of a record nor the size of a partition."""
+    if all(_deletion_text(each) == KEPT for each in values):
+        return ""
+    return " A broker works on whole segments, so records often stay longer, and a partition can exceed a limit."

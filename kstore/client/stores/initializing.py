@@ -10,6 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from kstore.client.stores.store import ObjectStore, StoreError, SwapConflictError
+from kstore.log.storage.directory import shell_word
 from kstore.remote.envelope import VERSION
 from kstore.remote.names import store_file_key
 
@@ -26,7 +27,7 @@ def require_initialized(store: ObjectStore, cluster_id: str) -> None:
     if not is_initialized(store, cluster_id):
         raise NotInitializedError(
             f"{store.address}/{store_file_key(cluster_id)} does not exist. Check the address and that the store is"
-            f" mounted; for a new store, run `kstore remote init {store.address}`"
+            f" mounted; for a new store, run `kstore remote init {shell_word(store.address)}`"
         )
 
 
