@@ -132,6 +132,19 @@ def test_group_does_not_skip_deleted_records(kstore, consume, kstore_broker):
     assert (ran.status, "the records there were deleted" in ran.err, os.listdir()) == (1, True, [])
 
 
+@pytest.mark.parametrize(("policy", "count"), [("delete", 1), ("compact", 6)])
+def test_saving_ends_although_producers_are_faster(consume, kstore_broker, monkeypatch, policy, count):
+    def write_and_fetch(*arguments, **options):
+        kstore_broker.fill("t", [TopicRecord("v", key="k")])
+        return fetch(*arguments, **options)
+
+    kstore_broker.create_topic("t", cleanup_policy=policy)
+    kstore_broker.fill("t", [TopicRecord("v", key="k")])
+    fetch = saving.fetch
+    monkeypatch.setattr(saving, "fetch", write_and_fetch)
+    assert (consume("t -o t.parquet").status, saved()) == (0, "v" * count)
+
+
 @pytest.mark.usefixtures("filled")
 def test_saving_outlasts_a_change_of_leader(consume, kstore_broker):
     kstore_broker.faults.error("NOT_LEADER_OR_FOLLOWER", api="Fetch", times=2)

@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -98,6 +99,22 @@ def test_transaction_that_outlasts_its_timeout_is_a_failure(kstore: Kstore, serv
     ran = kstore("cluster", "export", "saved", "--records", "t", *address)
     assert (ran.status, NOTICE in ran.err, list(Path("saved").glob("*.json"))) == (1, True, [])
     del producer
+
+
+@pytest.mark.usefixtures("impatient")
+def test_transaction_that_opens_before_a_future_end_counts_too(
+    kstore: Kstore, server: KstoreServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def assign_and_reach_the_time(self: reading.Reading, place: object) -> None:
+        assign(self, place)
+        producers.append(begin(server, "stuck", 1000))
+        self._until_ms = round(1000 * time.time())
+
+    kstore("topics", "create", "t", "-b", server.bootstrap)
+    assign, producers = reading.Reading.assign, []
+    monkeypatch.setattr(reading.Reading, "assign", assign_and_reach_the_time)
+    ran = kstore("consume", "t", "--until", "2100-01-01", "-b", server.bootstrap)
+    assert (ran.status, "the open transaction 'stuck' hides 1 offset" in ran.err) == (1, True)
 
 
 @pytest.mark.extended

@@ -71,7 +71,8 @@ def locate(pool: Pool, body: JsonObject) -> JsonObject:
         wanted = range(starts.get(number, 0), known.end_offset if ends is None else ends.get(number, 0))
         present = range(known.within(wanted.start), known.end_offset)
         ranges.append([number, present.start, present.stop])
-        missing += max(0, len(wanted) - len(present))
+        if (query.topic, number) not in without_archive:  # Its records may come back.
+            missing += max(0, len(wanted) - len(present))
     return {
         "id": uuid_to_text(survey.topic_ids[query.topic]),
         "partition_count": len(survey.topics[query.topic]),

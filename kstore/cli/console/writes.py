@@ -126,6 +126,9 @@ def reset(pool: Pool, body: JsonObject) -> Plan:
         now = _idle_group(present, name).committed or {}
         if any(now.get(key) != committed.get(key) for key in keys):
             raise CommandError(f"{name} has moved since the question, so nothing was changed. Ask again.")
+        require(keys, left := read_bounds(present, keys))
+        if any(left[key].within(offsets[key]) != offsets[key] for key in keys):
+            raise CommandError("Some of these offsets have been deleted since the question, so nothing was changed.")
         (changes.set_start_offsets if group.type == SHARE else changes.commit_offsets)(present, name, offsets)
         return f"Reset {count_text(len(keys), 'offset')} of {name}."
 

@@ -13,7 +13,10 @@ from kstore.cli.exports.directory import ExportDirectory
 from kstore.cli.exports.history import read_history
 from kstore.cli.exports.model import UNSAVED_TOPICS, Commit, Export, SavedGroup, SavedRecords, SavedTopic
 from kstore.cli.exports.session import Session
-from kstore.cli.exports.settings import CHOSEN_RETENTION, DEFAULT_REPLICAS, INHERITED_KEYS, MIN_ISR, RETENTION
+from kstore.cli.exports.settings import (
+    DEFAULT_REPLICAS,
+    inherited_by,
+)
 from kstore.cli.inspection.groups import SHARE, Group
 from kstore.cli.inspection.moves import read_moves
 from kstore.cli.terminal.errors import CommandError, UsageError
@@ -22,7 +25,6 @@ from kstore.cli.terminal.progress import Progress
 from kstore.cli.terminal.transaction_wait import POLL_S, TransactionWait
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.common.times import timestamp_text
-from kstore.log.topic_keys import BROKER_SYNONYMS
 from kstore.model import uuid_to_text
 
 # Compaction may remove an unread record in favour of a later one. So further passes read what has been added meanwhile.
@@ -121,11 +123,7 @@ def _read_topics(survey: Survey, factors: Mapping[str, int]) -> Iterator[tuple[s
     bounds = reading.read_offsets(survey, survey.topics.keys() - UNSAVED_TOPICS)
     choices = reading.read_broker_choices(survey)
     for name, own, inherited in reading.read_settings(survey, TOPIC_RESOURCE, bounds):
-        saved = {key: inherited[key] for key in INHERITED_KEYS if key in inherited}
-        if choices and MIN_ISR not in choices:
-            saved.pop(MIN_ISR, None)
-        if RETENTION in saved and any(key in choices for key, _ in BROKER_SYNONYMS[RETENTION]):
-            saved[CHOSEN_RETENTION] = saved[RETENTION]
+        saved = inherited_by(inherited, choices)
         if factors[name] == 1 and DEFAULT_REPLICAS in choices:
             saved[DEFAULT_REPLICAS] = choices[DEFAULT_REPLICAS]
         topic = SavedTopic(

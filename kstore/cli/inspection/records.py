@@ -34,7 +34,7 @@ class Chunk:
         self.next_offset = offset
         self.is_out_of_range = result.error_code == OffsetOutOfRangeError.code
         self.end_offset = result.last_stable_offset if isolation == READ_COMMITTED else result.high_watermark
-        self._data = result.records or b""
+        self.data = result.records or b""
         # The latest first, because they are taken from the end.
         self._aborted = sorted(
             ((each.first_offset, each.producer_id) for each in result.aborted_transactions or ()), reverse=True
@@ -42,13 +42,17 @@ class Chunk:
 
     @property
     def has_batches(self) -> bool:
-        return bool(self._data)
+        return bool(self.data)
+
+    @property
+    def has_aborted(self) -> bool:
+        return bool(self._aborted)
 
     def records(self, max_batch_bytes: int | None = MAX_BATCH_BYTES) -> Iterator[Record]:
         """Skips markers and aborted transactions, as CompletedFetch.java does. Raises CommandError."""
         aborted, aborted_producers = list(self._aborted), set[int]()
         try:
-            for batch in iter_batches(self._data, allow_partial_tail=True):
+            for batch in iter_batches(self.data, allow_partial_tail=True):
                 batch.ensure_valid()
                 while aborted and aborted[-1][0] <= batch.last_offset:
                     aborted_producers.add(aborted.pop()[1])

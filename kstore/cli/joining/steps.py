@@ -80,8 +80,7 @@ def _prepare(
 
 
 def _future_config(properties: list[Property], changes: Changes, obstacles: Obstacles) -> tuple[ServerConfig, bool]:
-    """The configuration of the new file. False with it if it only serves the other checks, because the file's keys for
-    ZooKeeper are unusable. Raises ConfigError."""
+    """Returns the configuration of the new file, and whether its keys for ZooKeeper are usable. Raises ConfigError."""
     changed = [each for each in properties if each.key not in changes]
     changed += [Property(key, value, "the new file") for key, value in changes.items() if value is not None]
     if any(each.key == CONNECT and each.value.strip() for each in changed):

@@ -43,6 +43,7 @@ class TransactionWait:
         self._began_s = time.monotonic()
         # By partition and first offset.
         self._known: dict[tuple[Key, int], OpenTransaction] = {}
+        self._found_s: dict[tuple[Key, int], float] = {}
 
     def until_ended(self, find_hidden: Callable[[], Hidden]) -> None:
         """Returns when `find_hidden` has only empty ranges left. Raises CommandError."""
@@ -53,9 +54,12 @@ class TransactionWait:
     def check(self, hidden: Hidden) -> None:
         """Call it repeatedly while waiting. It names each transaction once, and raises CommandError after its timeout.
 
-        A timeout counts from the start of the command, so that it does not depend on the broker's clock.
+        A timeout counts from the first call that has the transaction, so that it does not depend on the broker's clock.
         """
-        if (waited_s := time.monotonic() - self._began_s) < QUIET_S:
+        now_s = time.monotonic()
+        for key, offsets in hidden.items():
+            self._found_s.setdefault((key, offsets.start), now_s)
+        if now_s - self._began_s < QUIET_S:
             return
         new = {key: offsets for key, offsets in hidden.items() if (key, offsets.start) not in self._known}
         found = self._describe(new) if new else {}
@@ -63,7 +67,7 @@ class TransactionWait:
             is_named = key not in new or found.get(key, OpenTransaction()) in self._known.values()
             transaction = self._known.setdefault((key, offsets.start), found.get(key, OpenTransaction()))
             limit_s = (transaction.timeout_ms or USUAL_TIMEOUT_MS) / 1000 + ABORT_DELAY_S
-            text = transaction.hiding_text(key, offsets)
+            text, waited_s = transaction.hiding_text(key, offsets), now_s - self._found_s[key, offsets.start]
             if not is_named:
                 warn(f"{text}; waiting up to {max(0, limit_s - waited_s):.0f} s for its end")
             # A transaction that has just been found gets one more look, because it may have ended in the meantime.

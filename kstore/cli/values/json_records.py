@@ -126,10 +126,12 @@ def _place_fields(names: tuple[str, ...]) -> list[str]:
     """The names of the partition and the offset, or none if these are not the fields of an export."""
     own = own_names(names)
     has_all = all(any(name in own.values() for name in part) for part in EXPORTED_FIELDS) and has_record_fields(names)
-    return [name for name in names if own[name] in ("partition", "offset")] if has_all or _is_kafka_uis(names) else []
+    return (
+        [name for name in names if own[name] in ("partition", "offset")] if has_all or _is_from_kafka_ui(names) else []
+    )
 
 
-def _is_kafka_uis(names: tuple[str, ...]) -> bool:
+def _is_from_kafka_ui(names: tuple[str, ...]) -> bool:
     return set(names) - {"Key", "Value"} == KAFKA_UI_FIELDS
 
 
@@ -163,7 +165,7 @@ def with_own_names(row: JsonObject) -> JsonObject:
             raise ValueError(f"the download lacks a part of this record: {given} is {json_text(row[given]):.60}")
         if name not in (IGNORED, INCOMPLETE):
             own[name] = row[given]
-    return {"value": None} | own if _is_kafka_uis(names) else own
+    return {"value": None} | own if _is_from_kafka_ui(names) else own
 
 
 def _has_mark(content: object) -> bool:
@@ -206,11 +208,12 @@ def parse_headers(headers: object) -> list[tuple[str, bytes | None]]:
     if not isinstance(headers, list):
         raise ValueError(f'headers must be a list of objects, or an object such as {{"h": "1"}}, not {headers!r:.60}')
     return [
-        (parse_name(each), parse_bytes(each, "stringValue" if _is_confluents(each) else "value")) for each in headers
+        (parse_name(each), parse_bytes(each, "stringValue" if _is_from_confluent(each) else "value"))
+        for each in headers
     ]
 
 
-def _is_confluents(header: JsonObject) -> bool:
+def _is_from_confluent(header: JsonObject) -> bool:
     return header.keys() == {"key", "stringValue"}
 
 
@@ -230,7 +233,7 @@ def parse_timestamp(row: JsonObject) -> int | None:
 def parse_name(header: object) -> str:
     if not isinstance(header, dict) or not isinstance(header.get("key"), str):
         raise ValueError('a header must be an object such as {"key": "h", "value": "1"}')
-    if (unknown := header.keys() - HEADER_FIELDS) and not _is_confluents(header):
+    if (unknown := header.keys() - HEADER_FIELDS) and not _is_from_confluent(header):
         raise ValueError(f"'{min(unknown)}' is not a field of a header: {', '.join(sorted(HEADER_FIELDS))}")
     name: str = header["key"]
     name.encode()  # refuse invalid UTF-8 here, because it crashes the client library

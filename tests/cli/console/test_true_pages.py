@@ -106,6 +106,7 @@ def test_failing_record_is_marked_and_can_be_skipped_alone(browser, broker, cons
     console.page(f"group?name={topic}", lambda data: data["members"] == 0)
     browser.back()
     browser.find(".tile", "Lag 1")
+    browser.find("#failing", f"{topic}-1, offset 1")
     ask_reset(browser, "2", "1")
     browser.find("dialog", "in 1 partition", "from 1 to 2. It forgets", "Partition 1: from 1 to 2")
     confirm(browser)
@@ -151,6 +152,15 @@ def test_confirm_resets_to_the_offsets_of_the_question(browser, broker, console,
     confirm(browser)
     browser.find("dialog", "Reset 1 offset")
     assert committed(run) == [10]
+
+
+def test_reset_commits_no_offset_that_was_deleted_after_the_question(broker, console, run, topic):
+    broker.fill(topic, ["old"] * 10)
+    commit(broker.bootstrap_servers, topic, topic, {0: 9})
+    plan = console.ask("write", action="reset", group=topic, topic=topic, to="beginning")["plan"]
+    run("topics empty @ --until 5")
+    assert "have been deleted since the question" in str(console.request("write", {"confirmed": plan})[1])
+    assert committed(run) == [9]
 
 
 def test_question_is_confirmed_only_once(broker, console, topic):
@@ -229,7 +239,7 @@ def test_download_has_no_other_or_fewer_records(browser, broker, console, run, t
     browser.find("#progress", "Paused: 100 records")
     run("topics empty @ --until 20")
     browser.find("button", "Download all").click()
-    browser.find(".banner", "20 offsets of this list are missing")
+    browser.find(".banner", "The oldest 20 offsets", "The listed records are newer")
     if browser.all(".toolbar .banner"):  # The download has noticed the deletion before the page did.
         browser.find("button", "Download all").click()
     file = tmp_path / f"{topic}-part.jsonl"

@@ -23,7 +23,7 @@ def edit_lines(change):
 
 def batches_of(site):
     (chunk,) = site.ask(fetch, {("t", 0): 0}, READ_COMMITTED)
-    return list(iter_batches(chunk._data, allow_partial_tail=True))
+    return list(iter_batches(chunk.data, allow_partial_tail=True))
 
 
 def test_groups_continue_at_their_next_record(old, new):

@@ -13,6 +13,7 @@ from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.zk.cluster_znodes import ClusterZnodes
 from kstore.cluster.zk.configs import ConfigZnodes
 from kstore.cluster.zk.session import ZkSession
+from kstore.log.storage.directory import shell_word
 from kstore.remote.manifest import Manifest
 from kstore.remote.recovery import longer_retention
 from kstore.server.config.dynamic_config import effective_config
@@ -68,7 +69,7 @@ async def _compare(
     changes = [] if tiered.is_true(own, tiered.KEY) else [(tiered.KEY, "false", "true")]
     if changes := [*changes, *longer_retention(log_config(config, own), manifests)]:
         restored = ", ".join(f"{key}={value}" for key, value, _ in changes)
-        options = " ".join(f"-c {key}={value}" for key, _, value in changes)
+        options = " ".join(f"-c {shell_word(f'{key}={value}')}" for key, _, value in changes)
         warn(
             f"{name} has {restored}, unlike its archive. As soon as the brokers run, correct that with"
             f" `kstore topics alter {name} {options}`"

@@ -100,6 +100,7 @@ class Reading:
         until: RequestedOffset | None = options.until
         self._has_end = options.exit_at_end or until is not None
         self._until_ms = until.number if until is not None and until.kind == "time" else None
+        self._is_until_ahead = self._until_ms is not None and 1000 * time.time() < self._until_ms
         self._awaits_transactions = self._has_end and not options.uncommitted
         # The unread offsets behind the transactions that were open at the start, and the partitions that were asked.
         self._hidden: dict[Key, range] = {}
@@ -209,12 +210,23 @@ class Reading:
                 self._due_s = None  # If a write fails, Python may drop what it had buffered.
 
     def _batches(self) -> Iterator[list[Message]]:
-        while not self._is_done():
+        while True:
+            self._note_time()
+            if self._is_done():
+                return
             yield (messages := self._reader.poll(BATCH if self._left is None else min(BATCH, self._left)))
             if not messages or self._postponed:
                 self._follow_leaders()
             if self._hidden and self._left != 0:
                 self._check_transactions()
+
+    def _note_time(self) -> None:
+        """When the time of --until arrives, the transactions that are open then hide records too."""
+        if self._is_until_ahead and self._until_ms is not None and 1000 * time.time() >= self._until_ms:
+            self._is_until_ahead = False
+            if self._awaits_transactions:
+                keys = self._partitions - self._finished
+                self._note_hidden(find_hidden_if_possible(self._connection, self._consumer, keys))
 
     def _print_batch(self, messages: list[Message]) -> None:
         try:
@@ -269,7 +281,7 @@ class Reading:
             )
 
     def _done(self) -> set[Key]:
-        is_over = self._options.exit_at_end or (self._until_ms is not None and 1000 * time.time() >= self._until_ms)
+        is_over = self._options.exit_at_end or (self._until_ms is not None and not self._is_until_ahead)
         return self._finished | (self._at_end - self._hidden.keys()) if is_over else self._finished
 
     def _is_done(self) -> bool:

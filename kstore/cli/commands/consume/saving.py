@@ -20,10 +20,13 @@ from kstore.cli.clients.refusals import PermanentError
 from kstore.cli.clients.survey import Survey
 from kstore.cli.commands.consume.group_offsets import lost_place_text
 from kstore.cli.commands.consume.reading import Selector, as_time
+from kstore.cli.exports.exporting import COMPACTED_PASSES
 from kstore.cli.exports.session import Session
+from kstore.cli.inspection.configs import read_values
 from kstore.cli.inspection.groups import SHARE, read_group
 from kstore.cli.inspection.offsets import offsets_at, read_bounds
 from kstore.cli.inspection.records import Chunk, fetch, find_place
+from kstore.cli.inspection.retention import POLICY
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, warn
 from kstore.cli.terminal.places import ARCHIVE_HINT, BEGINNING, Bounds, Key, RequestedOffset, require
@@ -83,8 +86,8 @@ def _checked_format(options: argparse.Namespace) -> str:
 class FetchedRecords:
     """The chosen records of a topic. `positions` has the next offset of each partition. Raises CommandError.
 
-    Without --until, a partition is read until a fetch reaches its present end. Compaction may have removed an unread
-    record in favour of one behind the end that the partition had at the start.
+    A partition is read up to the end that it had at the start. Compaction may have removed an unread record in favour
+    of a later one, so without --until a few further passes read what a compacted partition has got meanwhile.
     """
 
     def __init__(self, session: Session, options: argparse.Namespace, is_wanted: Selector | None) -> None:
@@ -104,6 +107,11 @@ class FetchedRecords:
         self._ends = {key: each.end_offset for key, each in bounds.items()}
         if options.until is not None:
             self._ends = self._find(options.until, bounds)
+        is_compacted = "compact" in read_values(session.client, [self._topic], [POLICY]).get(self._topic, {}).get(
+            POLICY, "compact"
+        )
+        self._limits = dict(self._ends)
+        self._passes_left = dict.fromkeys(keys, COMPACTED_PASSES if is_compacted and options.until is None else 0)
         total = sum(max(0, self._ends[key] - offset) for key, offset in self.positions.items())
         self.progress = Progress("saving", total, has_bar=True, amount_text="{:,} offsets".format)
 
@@ -161,7 +169,9 @@ class FetchedRecords:
                 self.progress.advance(max(0, min(offset, end_offset) - before))
                 unread.pop(key, None)
                 waiting.pop(key, None)
-                if offset < min(chunk.end_offset, self._limit(key)):
+                if self._passes_left[key] and self._limits[key] <= offset < chunk.end_offset:
+                    self._limits[key], self._passes_left[key] = chunk.end_offset, self._passes_left[key] - 1
+                if offset < min(chunk.end_offset, self._limits[key]):
                     unread[key] = None
                 elif offset < end_offset:
                     waiting[key] = None
@@ -173,11 +183,8 @@ class FetchedRecords:
         if survey.topic_ids.get(self._topic) != self._topic_id:
             raise PermanentError(f"{self._topic} was deleted meanwhile")
 
-    def _limit(self, key: Key) -> int:
-        return LONG_MAX if self._options.until is None else self._ends[key]
-
     def _fetch(self, survey: Survey, keys: list[Key]) -> list[Chunk]:
-        """The responses that have records, or show that there are none. Raises CommandError without one."""
+        """The responses that have records, or show that there are none. Raises CommandError if no leader sends one."""
         self._require_topic(survey)
         offsets = {key: self.positions[key] for key in keys}
         chunks = fetch(survey, offsets, self._isolation, wait_ms=FETCH_WAIT_MS, max_bytes=FETCH_BYTES)
@@ -190,9 +197,9 @@ class FetchedRecords:
 
     def _pieces_of(self, chunk: Chunk) -> Iterator[Piece]:
         """Moves the position behind the records of the pieces."""
-        key, limit = chunk.key, self._limit(chunk.key)
-        if self._is_wanted is None and self._options.count is None and not chunk._aborted:
-            yield (piece := piece_of(bytes(chunk._data), chunk.next_offset, limit))
+        key, limit = chunk.key, self._limits[chunk.key]
+        if self._is_wanted is None and self._options.count is None and not chunk.has_aborted:
+            yield (piece := piece_of(bytes(chunk.data), chunk.next_offset, limit))
             self.positions[key] = piece.next_offset
             return
         builder, first_offset = None, 0

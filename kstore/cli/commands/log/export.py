@@ -122,8 +122,8 @@ class LogRecords:
         transaction = describe_stored(self._root, self._logs, {key: offsets}).get(key, OpenTransaction())
         return CommandError(
             f"records are missing: {transaction.hiding_text(key, offsets)}, and no broker is running that could end it."
-            f" Start the broker, or add --uncommitted, or export the earlier records with --partition {key[1]} --until"
-            f" {offsets.start}"
+            f" A file of -o is not written. Start the broker, or add --uncommitted. The earlier records of this"
+            f" partition alone are exported with --partition {key[1]} --until {offsets.start}"
         )
 
     def _require_no_loss(self) -> None:

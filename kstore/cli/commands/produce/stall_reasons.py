@@ -63,7 +63,7 @@ class StallReasons:
             return Diagnosis(_why_missing(survey, topic))
         partitions = [each for each in survey.topics[topic] if number in (None, each.number)]
         problems = read_problems(survey)
-        reasons = list(_of_problems(problems, partitions))
+        reasons = list(_of_problems(problems, partitions, needs_all_replicas=self._needs_all_replicas))
         if self._needs_all_replicas:
             reasons += _of_replicas(survey, problems, partitions)
         if reasons:
@@ -76,7 +76,7 @@ class StallReasons:
 
 
 def _why_missing(survey: Survey, topic: str) -> str:
-    """A creation that is only validated brings the error that the automatic one has kept to itself."""
+    """The brokers do not say why an automatic creation has failed, so this asks them to validate one."""
     from kstore.cli.admin.changes import TopicExistsError, create_topic
     from kstore.cli.inspection.configs import read_broker_values
 
@@ -91,12 +91,14 @@ def _why_missing(survey: Survey, topic: str) -> str:
     return f"the brokers have not created the topic; run `kstore topics create {topic}`"
 
 
-def _of_problems(problems: Problems, partitions: list[Partition]) -> Iterator[str]:
+def _of_problems(problems: Problems, partitions: list[Partition], *, needs_all_replicas: bool) -> Iterator[str]:
     from kstore.cli.inspection.problems import OUT_OF_TOUCH
     from kstore.protocol.problem_kinds import ProblemKind
 
     disks = {ProblemKind.FULL_DISK: "is full", ProblemKind.HUNG_DISK: "hangs", ProblemKind.FAILED_DISK: "has failed"}
-    replicas = {broker for each in partitions for broker in each.replicas}
+    replicas = {
+        broker for each in partitions for broker in each.replicas if needs_all_replicas or each.leader in (broker, None)
+    }
     for row in problems.rows:
         if brokers := brokers_text(sorted(replicas.intersection(row["brokers"]))):
             if row["kind"] in disks:

@@ -44,6 +44,10 @@ export class Backward extends Reading {
     return this.sum(({ position, end, waiting }) => end - Math.max(position, ...waiting.map((each) => each.offset + 1)));
   }
 
+  get listsNoDeleted() {
+    return this.hasMore && [...(this.ranges?.values() ?? [])].every((range) => range.position >= this.firstOf(range));
+  }
+
   async step(limit) {
     const taken = this.#takeNewest(limit);
     if (taken.length) this.records = [...this.records, ...taken].sort(newestFirst);

@@ -67,7 +67,8 @@ function Notices({ reading, openNow, mayBeCompacted }) {
   const more = transactions.length - SHOWN_TRANSACTIONS;
   return html`
     ${error && html`<p class="banner bad" role="alert">${error}${query.id && !reading.isRunning && html`${" "}<${PresentLink}>Show the present records<//>`}</p>`}
-    ${deleted > 0 && html`<p class="banner warn">The records at ${count(deleted, "offset")} of this list are missing, because they have been deleted.</p>`}
+    ${deleted > 0 && reading.listsNoDeleted && html`<p class="banner">The oldest ${count(deleted, "offset")} of this range no longer exist. The listed records are newer.</p>`}
+    ${deleted > 0 && !reading.listsNoDeleted && html`<p class="banner warn">The records at ${count(deleted, "offset")} of this list are missing, because they have been deleted.</p>`}
     ${mayBeCompacted && html`<p class="banner">The topic is compacted, so records may have been removed since this address was made.</p>`}
     ${unreachable.length > 0 && html`<p class="banner warn">The records of ${named("partition", unreachable)} are missing, because ${unreachable.length > 1 ? "they have" : "it has"} no leader that responds.</p>`}
     ${withoutArchive.length > 0 && html`<p class="banner warn">The archived records of ${named("partition", withoutArchive)} are missing until the remote storage responds.</p>`}

@@ -92,6 +92,11 @@ export class Reading {
     return this.#missing + this.sum((range) => Math.max(0, Math.min(this.firstOf(range), range.end) - range.start));
   }
 
+  /** True if all deleted offsets lie beyond the listed records, as when retention passes behind the latest ones. */
+  get listsNoDeleted() {
+    return false;
+  }
+
   firstOf({ partition, first = 0 }) {
     return Math.max(first, this.firstOffsets.get(partition) ?? 0);
   }
