@@ -10,7 +10,7 @@
   has their start offset.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 from kstore.coordinator.share_state import records
@@ -27,6 +27,9 @@ from kstore.errors import (
     NotCoordinatorError,
     UnknownTopicOrPartitionError,
 )
+from kstore.log.queues.deliveries import AVAILABLE
+
+USUAL_DELIVERIES = 5
 
 
 class StateConfig(NamedTuple):
@@ -100,6 +103,12 @@ class StateShard:
     @property
     def contents(self) -> str:
         return f"{len(self._entries)} share states"
+
+    def failing_records(self) -> Iterator[tuple[ShareKey, list[Range]]]:
+        """For each state, the unfinished records that have had more deliveries than Kafka allows by default."""
+        for key, entry in list(self._entries.items()):
+            retried = (each for each in entry.state().state_batches if each.delivery_state == AVAILABLE)
+            yield key, [each for each in retried if each.delivery_count > USUAL_DELIVERIES]
 
     # --- loading and unloading ---
 

@@ -1,4 +1,7 @@
-"""ShareGroupDescribe (77): members and assignments of share groups (KIP-932)."""
+"""ShareGroupDescribe (77): members and assignments of share groups (KIP-932).
+
+The tagged fields are kstore's own. With them a leader learns whose locks it can release.
+"""
 
 from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
@@ -8,6 +11,7 @@ class ShareGroupDescribeRequest(Message, api_key=Api.SHARE_GROUP_DESCRIBE, versi
     TABLE = """
         group_ids                      []string  0+
         include_authorized_operations  bool      0+
+        include_expired_members        bool      0+  tag 10000 0+
     """
 
 
@@ -31,6 +35,7 @@ class ShareGroupDescribeResponse(Message, api_key=Api.SHARE_GROUP_DESCRIBE, vers
                 subscribed_topic_names  []string           0+
                 assignment              Assignment         0+
             authorized_operations       int32              0+  = -2147483648
+            expired_members             []string           0+  tag 10000 0+
         struct TopicPartitions
             topic_id                    uuid               0+
             topic_name                  string             0+

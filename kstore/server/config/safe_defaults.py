@@ -19,6 +19,12 @@ NO_DELIVERY_LIMIT = 2**15 - 1
 
 REDELIVERY_DELAY = "redelivery delay in ms"
 LONGEST_REDELIVERY_DELAY_MS = 30_000
+SHARE_WINDOW = "limit of a share group's partition"
+SMALL_FETCHES = "records of a small share fetch"
+# The default of max.poll.records. A fetch of this size stays rounded up, because its last batch would be sent twice.
+USUAL_POLL_RECORDS = 500
+SILENT_MEMBERS = "locks of a silent member"
+LOCK_DURATION, LONGEST_LOCK = "group.share.record.lock.duration.ms", "group.share.max.record.lock.duration.ms"
 SEGMENT_LIMITS = "size and age of a segment"
 
 
@@ -106,6 +112,29 @@ _ROWS = (
         "100",
         "0",
         "A share group delivers a released record again after 100 ms. The delay doubles each time, up to 30 s",
+    ),
+    SafeDefault(
+        SHARE_WINDOW,
+        "2,000 unfinished records",
+        "2,000 offsets from the first unfinished record",
+        "A record that keeps failing holds up no others. share.partition.max.record.locks sets the number",
+    ),
+    SafeDefault(
+        LOCK_DURATION, "300000", "30000", "A job may take five minutes, even if its client cannot renew the lock"
+    ),
+    SafeDefault(LONGEST_LOCK, "3600000", "60000", "A share group can raise its lock to an hour"),
+    SafeDefault(
+        SILENT_MEMBERS,
+        "end with its session",
+        "last until they expire",
+        "The jobs of a worker whose machine has failed return after share.session.timeout.ms",
+    ),
+    SafeDefault(
+        SMALL_FETCHES,
+        "at most as many as it asks for",
+        "whole batches",
+        f"A worker with max.poll.records below {USUAL_POLL_RECORDS} locks no more than that, so slow jobs spread over"
+        " the workers",
     ),
     SafeDefault(
         "transaction.version",

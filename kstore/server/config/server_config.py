@@ -45,6 +45,8 @@ from kstore.server.config.mistakes.values import mistakes_in
 from kstore.server.config.properties_file import Property, parse_overrides, read_properties
 from kstore.server.config.safe_defaults import (
     KRAFT,
+    LOCK_DURATION,
+    LONGEST_LOCK,
     SEGMENT_LIMITS,
     STANDALONE,
     ZOOKEEPER,
@@ -246,6 +248,8 @@ class ServerConfig:
         if "listeners" in self.safe_defaults and os.path.exists(START_SCRIPT):
             del self.safe_defaults["listeners"]  # The container's network decides who can connect.
         self._derived_defaults: dict[str, str] = {}
+        if LOCK_DURATION in self.safe_defaults:
+            self.safe_defaults[LOCK_DURATION] = str(min(self.value(LOCK_DURATION), self.value(LONGEST_LOCK)))
         self.is_durable = bool(DURABLE.parse(self.text_of(DURABLE)))
         if self.is_durable:
             self.defaults[FLUSH_MESSAGES] = "1"

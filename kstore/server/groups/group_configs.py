@@ -20,7 +20,15 @@ from kstore.server.config.describe_config import (
     broker_synonyms,
     config_entry,
 )
-from kstore.server.config.safe_defaults import LONGEST_REDELIVERY_DELAY_MS, REDELIVERY_DELAY, SAFE_DEFAULTS
+from kstore.server.config.safe_defaults import (
+    LONGEST_REDELIVERY_DELAY_MS,
+    REDELIVERY_DELAY,
+    SAFE_DEFAULTS,
+    SHARE_WINDOW,
+    SILENT_MEMBERS,
+    SMALL_FETCHES,
+    USUAL_POLL_RECORDS,
+)
 from kstore.server.config.server_config import ServerConfig
 
 OFFSET_RESET = "share.auto.offset.reset"
@@ -60,13 +68,16 @@ class ShareSettings(NamedTuple):
 
     lock_ms: int
     max_deliveries: int
-    max_distance: int
+    max_locks: int
     offset_reset: str
     is_read_committed: bool
     may_renew: bool
     dead_letter_topic: str
     copies_dead_letters: bool
     delays_ms: tuple[int, ...] = (0,)  # after the first release of a record, the second, and so on
+    passes_failures: bool = False  # `max_locks` limits the number of unfinished records, and not their distance
+    exact_below: int = 0  # a fetch of fewer records is not rounded up to a whole batch
+    silence_ms: int = 0  # the locks of a member that is silent for so long end with its membership; 0 keeps them
 
 
 def reset_age_ms(offset_reset: str) -> int:
@@ -128,13 +139,16 @@ def share_settings(configs: Mapping[str, str], config: ServerConfig) -> ShareSet
     return ShareSettings(
         lock_ms=_bounded("share.record.lock.duration.ms", configs, config),
         max_deliveries=_bounded(DELIVERY_LIMIT, configs, config),
-        max_distance=_bounded("share.partition.max.record.locks", configs, config),
+        max_locks=_bounded("share.partition.max.record.locks", configs, config),
         offset_reset=_value(OFFSET_RESET, configs, config),
         is_read_committed=_value("share.isolation.level", configs, config) == "read_committed",
         may_renew=_value("share.renew.acknowledge.enable", configs, config),
         dead_letter_topic=_value(DEAD_LETTER_TOPIC, configs, config),
         copies_dead_letters=_value("errors.deadletterqueue.copy.record.enable", configs, config),
         delays_ms=_delays_ms(int(config.safe_defaults.get(REDELIVERY_DELAY, 0))),
+        passes_failures=SHARE_WINDOW in config.safe_defaults,
+        exact_below=USUAL_POLL_RECORDS if SMALL_FETCHES in config.safe_defaults else 0,
+        silence_ms=timing(SHARE, configs, config).session_timeout_ms if SILENT_MEMBERS in config.safe_defaults else 0,
     )
 
 

@@ -172,7 +172,9 @@ class Fetch(ShareRequest):
     def _acquire(self, ready: list[SharePartition], from_disk: bool) -> list[Warmup | None]:
         """Adds records to the response. Returns the first read that needs the disk, if there is one."""
         asked = self._asked
-        is_exact = asked.share_acquire_mode == RECORD_LIMIT
+        is_exact = (
+            asked.share_acquire_mode == RECORD_LIMIT or asked.max_records < self.session.group.settings.exact_below
+        )
         demand = Demand(self.session.owner, asked.max_records, asked.batch_size, is_exact)
         for share in ready:
             room = self._max_bytes - self._size

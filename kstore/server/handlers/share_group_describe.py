@@ -17,6 +17,7 @@ from kstore.errors import (
 from kstore.protocol.messages.share_group_describe import ShareGroupDescribeRequest
 from kstore.protocol.messages.share_group_describe import ShareGroupDescribeResponse as Response
 from kstore.server.access.actions import (
+    CLUSTER_ACTION,
     DESCRIBE_GROUP,
     GROUP_ACTIONS,
 )
@@ -34,16 +35,20 @@ def handle(context: Context, request: Request) -> object:
 def answer(context: Context, request: Request, asked: ShareGroupDescribeRequest) -> Steps[Response]:
     groups = []
     for group_id in dict.fromkeys(asked.group_ids):
-        groups.append(group := describe(context, request, group_id))
+        groups.append(group := describe(context, request, group_id, asked.include_expired_members))
         if asked.include_authorized_operations and group.error_code == NONE:
             group.authorized_operations = context.authorizer.operations(request, GROUP_ACTIONS, group_id)
         yield
     return Response(groups=groups)
 
 
-def describe(context: Context, request: Request, group_id: str) -> Response.DescribedGroup:
+def describe(context: Context, request: Request, group_id: str, asks_expired: bool) -> Response.DescribedGroup:
     try:
         context.shares.check_enabled()
+        if asks_expired:
+            context.authorizer.require(request, CLUSTER_ACTION)
+            expired = context.groups.runner_for(group_id).shard.share_group(group_id).expired_members
+            return Response.DescribedGroup(group_id=group_id, expired_members=list(expired))
         context.authorizer.require(request, DESCRIBE_GROUP, group_id)
         shard = context.groups.runner_for(group_id).shard
         found = describing.describe(shard.share_group(group_id), shard.config)

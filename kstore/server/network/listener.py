@@ -82,6 +82,7 @@ class Listeners:
         end_turn: Callable[[], None],
         readers: Executor | None = None,
         on_closed: Callable[[Connection], None] = lambda _connection: None,
+        has_locks: Callable[[Connection], bool] = lambda _connection: False,
         live_brokers: Callable[[], Iterable[BrokerImage]] = tuple,
     ) -> None:
         self.config = config
@@ -107,6 +108,7 @@ class Listeners:
         self._is_closed = False
         self._readers = readers
         self._on_closed = on_closed
+        self._has_locks = has_locks
         self._limits = ConnectionLimits(live_brokers)
         self._limited_hosts: dict[str, int] = {}
         self._old_clients = OldClients()
@@ -256,10 +258,13 @@ class Listeners:
                 closing[connection] = "half a frame held up other clients"
             elif self._frame_time(connection) >= LONGEST_FRAME_MS:
                 closing[connection] = "a frame that came too slowly held up other clients"
-            elif idle_ms >= self.config.connections_max_idle_ms >= 0 and not connection.is_waited_for:
+            elif idle_ms >= self.config.connections_max_idle_ms >= 0 and not self._is_in_use(connection):
                 closing[connection] = None
         for connection, reason in closing.items():
             connection.close(reason)
+
+    def _is_in_use(self, connection: Connection) -> bool:
+        return connection.is_waited_for or self._has_locks(connection)
 
     def _holds_up_others(self, connection: Connection, idle_ms: int) -> bool:
         """For a connection whose incomplete request has received no byte for `idle_ms`."""

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator
 
 from kstore.common.steps import Steps
 from kstore.common.units import size_text
+from kstore.coordinator.share_state.state import Range, ShareKey
 from kstore.log.dirs.kept_space import kept_space
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.health import State
@@ -47,6 +48,10 @@ def find_problems(context: Context) -> Steps[list[Problem]]:
     add(_of_repairs(context))
     add(_of_filling_disks(context))
     add(_of_share_groups(context))
+    for runner in list(context.shares.loaded_runners()):
+        for key, failing in runner.shard.failing_records():
+            add(_of_failing_records(context, key, failing))
+            yield
     with_one_copy: dict[str, str] = {}
     can_have_copies = len(context.backend.live_brokers) > 1
     for partition in context.replicas.visit():
@@ -129,11 +134,23 @@ def _of_share_groups(context: Context) -> Iterator[Problem]:
     for group in sessions.groups.values() if sessions else ():
         for share in group.partitions.values():
             if (held := share.hold_up()) is not None:
-                offset, reason = held
-                detail = f"share group {group.group_id!r:.200}: {reason:.500}"
-                problem = _in_log(ProblemKind.HELD_SHARE_GROUP, share.partition.log, -1, detail)
-                problem.first_offset, problem.end_offset = offset, offset + 1
-                yield problem
+                yield _held_record(group.group_id, *share.partition.topic_partition, *held)
+
+
+def _of_failing_records(context: Context, key: ShareKey, failing: list[Range]) -> Iterator[Problem]:
+    """The share coordinator reports these, because a leader forgets a group that has no members."""
+    if failing and (topic := context.topics.name_of(key.topic_id)) is not None:
+        count = sum(each.last_offset + 1 - each.first_offset for each in failing)
+        reason = f"it has been delivered {failing[0].delivery_count} times"
+        reason += f", and is the first of {count} such records" if count > 1 else ""
+        yield _held_record(key.group_id, topic, key.partition, failing[0].first_offset, reason)
+
+
+def _held_record(group_id: str, topic: str, index: int, offset: int, reason: str) -> Problem:
+    detail = f"share group {group_id!r:.200}: {reason:.500}"
+    problem = Problem(kind=ProblemKind.HELD_SHARE_GROUP, since_ms=-1, topic=topic, partition=index, detail=detail)
+    problem.first_offset, problem.end_offset = offset, offset + 1
+    return problem
 
 
 def _reason_for_one_copy(partition: Partition) -> str | None:

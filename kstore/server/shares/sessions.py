@@ -1,6 +1,6 @@
 """Share sessions, and the partitions of their groups on this broker (SharePartitionManager.java).
 
-- A session belongs to a group and a member id. The leader never asks the group coordinator about them.
+- A session belongs to a group and a member id. Only `silent_members` asks the group coordinator about them.
 - Epoch 0 opens a session, each request adds 1, and -1 closes it. A session that replaces another one keeps its locks.
 - A session ends with the connection that opened it, and its records are released at once.
 - A group's partitions are forgotten when its last session has ended and their changes are written.
@@ -47,6 +47,7 @@ class ShareSession:
         self.owner = owner  # of its locks
         self.connection = connection
         self.next_epoch = 1
+        self.last_request_ms = group.client.context.clock.monotonic_ms()
         self._turns = 0
         self._poison: PartitionId | None = None
         self._is_extra_turn = False
@@ -68,6 +69,10 @@ class ShareSession:
         """Its records need a response to themselves, so it gets an extra turn at the front."""
         if self._poison is None and not self._is_extra_turn:
             self._poison = key
+
+    @property
+    def has_locks(self) -> bool:
+        return any(self.owner in share.window.owners() for share in self.group.partitions.values())
 
     def end_wait(self) -> None:
         if fetch := self.group.waiting.get(self):
@@ -178,6 +183,7 @@ class Sessions:
         if epoch not in (CLOSING_EPOCH, session.next_epoch):
             raise InvalidShareSessionEpochError(f"the session expects epoch {session.next_epoch}, not {epoch}")
         session.next_epoch = session.next_epoch % LAST_EPOCH + 1
+        session.last_request_ms = self._context.clock.monotonic_ms()
         return session
 
     def close(self, session: ShareSession) -> None:
@@ -198,6 +204,9 @@ class Sessions:
         if not of_connection:
             del self._by_connection[session.connection]
         session.end_wait()
+
+    def has_locks_on(self, connection: Connection) -> bool:
+        return any(session.has_locks for session in self._by_connection.get(connection, ()))
 
     def on_connection_closed(self, connection: Connection) -> None:
         # Not at once, because a connection may close while a partition sends a response.

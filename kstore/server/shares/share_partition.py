@@ -51,10 +51,8 @@ rarely = RateLimitedLogger(log)
 
 # A fetch passes over so many stretches of aborted or missing records. It responds without records then.
 MAX_READS = 20
-# A full window counts as a stop when its first record has not changed for this time.
+# A full window counts as a stop when it has not moved for this time.
 STOPPED_AFTER_MS = 5000
-# The status names the oldest unfinished record once it has had more deliveries than Kafka allows by default.
-USUAL_DELIVERIES = 5
 
 type Acquired = tuple[list[Change] | None, bytes]
 
@@ -104,7 +102,7 @@ class SharePartition:
         self._waiting_for_load: list[Waiter] = []
         self._timer: asyncio.TimerHandle | None = None
         self._timer_ms = 0
-        self._full_at_offset, self._stopped_ms = -1, 0
+        self._full_at_offsets, self._stopped_ms = (-1, -1), 0
         self._first_fetch = FirstFetch(partition.log.high_watermark, self._context.clock.now_ms())
         self._context.start_task(self._load())
 
@@ -224,10 +222,11 @@ class SharePartition:
         self.window.configure(
             max_deliveries=settings.max_deliveries,
             lock_ms=settings.lock_ms,
-            max_distance=settings.max_distance,
+            max_locks=settings.max_locks,
             may_renew=settings.may_renew,
             has_dead_letters=bool(settings.dead_letter_topic),
             delays_ms=settings.delays_ms,
+            passes_failures=settings.passes_failures,
         )
 
     def _fail(self, error: KafkaError) -> None:
@@ -256,10 +255,10 @@ class SharePartition:
         return stored.last_stable_offset if self._readers.settings.is_read_committed else stored.high_watermark
 
     def has_records(self) -> bool:
-        if self.phase is not SERVING or not 0 <= (offset := self.window.next_offset()) < self._bound():
+        if self.phase is not SERVING or not self.window.has_records(self._bound()):
             return False
-        archive = self.partition.archive and archived.archive_with(self.partition, offset)
-        return archive is None or archived.is_ready(archive, offset, self._readers)
+        archive = self.partition.archive and archived.archive_with(self.partition, self.window.next_offset())
+        return archive is None or archived.is_ready(archive, self.window.next_offset(), self._readers)
 
     def available_bytes(self, max_bytes: int) -> int:
         """Old records count as enough, because waiting adds nothing to them. Raises KafkaError, NotCachedError."""
@@ -279,9 +278,10 @@ class SharePartition:
         now_ms, wanted = self._context.clock.monotonic_ms(), demand.max_records
         acquired: list[Change] | None = []
         for _ in range(MAX_READS):
-            self._skip_deleted()
             if not self.has_records():
                 break
+            if self._skip_deleted():
+                continue
             if archive := self.partition.archive and archived.archive_with(self.partition, self.window.next_offset()):
                 found = self._acquire_archived(archive, demand, max_bytes, is_first, now_ms)
             else:
@@ -323,38 +323,41 @@ class SharePartition:
         except OSError as error:
             raise self.partition.log.log_dir.io_error(f"reading for {self}", error) from error
 
-    def _skip_deleted(self) -> None:
+    def _skip_deleted(self) -> bool:
+        """True if the next record was deleted."""
         offset, log_start_offset = self.window.next_offset(), self.partition.start_offset
-        if 0 <= offset < log_start_offset:
+        if is_deleted := 0 <= offset < log_start_offset:
             message = "%s misses deleted records, first_offset=%d log_start_offset=%d"
             rarely.log((self.key, "deleted"), logging.WARNING, message, self, offset, log_start_offset)
             self.window.skip_to(log_start_offset)
+        return is_deleted
 
     def report_if_stopped(self) -> None:
         """Logs and counts a window that stays full while records wait."""
         if self.phase is not SERVING or self.window.next_offset() >= 0 or self.window.end_offset >= self._bound():
             return
-        start_offset, now_ms = self.window.start_offset, self._context.clock.monotonic_ms()
-        if start_offset != self._full_at_offset:
-            self._full_at_offset, self._stopped_ms = start_offset, now_ms + STOPPED_AFTER_MS
+        offsets, now_ms = (self.window.start_offset, self.window.end_offset), self._context.clock.monotonic_ms()
+        if offsets != self._full_at_offsets:
+            self._full_at_offsets, self._stopped_ms = offsets, now_ms + STOPPED_AFTER_MS
         elif self._stopped_ms and now_ms >= self._stopped_ms:
             self._stopped_ms = 0
             self._readers.counters.stops += 1
             message = "%s is stopped until a member finishes offset %d (share.partition.max.record.locks=%d)"
-            limit = self._readers.settings.max_distance
-            rarely.log((self.key, "stopped"), logging.WARNING, message, self, start_offset, limit)
+            limit = self._readers.settings.max_locks
+            rarely.log((self.key, "stopped"), logging.WARNING, message, self, self.window.start_offset, limit)
 
     def hold_up(self) -> tuple[int, str] | None:
-        """The offset of a failed record that keeps the group from finishing this partition, and a description."""
+        """The offset of a failed record that waits for its dead letter or stops later records, and a description."""
         oldest = self.window.oldest() if self.is_loaded and self.is_current else None
         if oldest is None:
             return None
-        is_full = self.window.end_offset - oldest.first_offset >= self._readers.settings.max_distance
-        others = ", and later records wait for it" if is_full and self.window.end_offset < self._bound() else ""
+        is_stopped = self.window.is_full and self.window.end_offset < self._bound()
+        others = ", and later records wait for it" if is_stopped else ""
         if self._letters_refusal and (failed := self.window.archiving()):
             return failed[0].first_offset, f"its dead letter is refused ({self._letters_refusal}){others}"
-        if oldest.count > USUAL_DELIVERIES or (others and oldest.count > 1):
-            return oldest.first_offset, f"it has been delivered {oldest.count} times{others}"
+        if is_stopped and oldest.count > 1:
+            unfinished = self.window.unfinished_count
+            return oldest.first_offset, f"it is the first of {unfinished} unfinished records, and later records wait"
         return None
 
     # --- finishing ---

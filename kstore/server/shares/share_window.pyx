@@ -8,19 +8,24 @@ Such a part is *poison*, and has its response to itself.
 A released record returns after a delay. The window's clock moves only in `expire`, so that `next_offset` cannot fall
 between the read of a slice and `acquire`.
 
+Kafka limits the distance from the first unfinished record, and delivers the lowest offsets first. If records are never
+given up, either rule lets a few bad ones stop all others. So a window that `passes_failures` limits the number of
+unfinished records, and lets poison parts take turns with each other and with the remaining records.
+
 A record that fails is ARCHIVING, until `settle` decides on it with the settings of that moment.
 
 Always true: the units cover all unfinished records, and `unwritten` has each change that the stored state needs.
 """
 
 cimport cython
-from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint8_t
+from libc.stdint cimport INT16_MAX, INT32_MAX, INT64_MAX, int32_t, int64_t, uint8_t
 
 from kstore._native.batches.batch cimport has_valid_crc
 from kstore._native.libkstore cimport KS_CONTROL, KS_TRANSACTIONAL
 from kstore._native.storage.file_records cimport FileSlice
 from kstore._native.storage.scan cimport BatchHeader
 from kstore.log.queues.deliveries cimport (
+    ACKNOWLEDGED,
     ACQUIRED,
     ARCHIVED,
     ARCHIVING,
@@ -40,6 +45,7 @@ from kstore.log.queues.deliveries cimport (
 
 from kstore._native.batches.batch import iter_batches
 from kstore.errors import CorruptRecordError, InvalidRecordStateError, InvalidRequestError, NotCachedError
+from kstore.server.shares.trimming import trimmed
 
 cdef enum:
     # A stored state is restored up to this number of unfinished offsets. Later records count as new.
@@ -199,6 +205,13 @@ cdef class ShareWindow:
     cdef bint has_dead_letters
     # The delays that end by this time are over.
     cdef int64_t due_ms
+    cdef int32_t max_locks
+    cdef bint passes_failures
+    # The offset after the last poison part, or 0, and whether no other records have been acquired since.
+    cdef int64_t poison_end
+    cdef bint is_turn_of_others
+    # Poison below this offset waits for its turn. Only `has_records` changes it.
+    cdef int64_t first_poison
 
     def __cinit__(self, int64_t start_offset):
         self.deliveries = Deliveries(start_offset, max_deliveries=1)
@@ -206,13 +219,16 @@ cdef class ShareWindow:
         self.units, self.unwritten, self.last_deliveries = [], [], {}
 
     def configure(
-        self, *, int32_t max_deliveries, int64_t lock_ms, int32_t max_distance, bint may_renew, bint has_dead_letters,
-        tuple delays_ms not None=(0,),
+        self, *, int32_t max_deliveries, int64_t lock_ms, int32_t max_locks, bint may_renew, bint has_dead_letters,
+        tuple delays_ms not None=(0,), bint passes_failures=False,
     ):
         """`delays_ms` follow the first release of a record, the second, and so on. The last one repeats."""
         cdef Deliveries deliveries = self.deliveries
         deliveries.delays_ms = delays_ms or (0,)
-        deliveries.max_deliveries, deliveries.lock_ms, deliveries.max_distance = max_deliveries, lock_ms, max_distance
+        deliveries.max_deliveries, deliveries.lock_ms = max_deliveries, lock_ms
+        deliveries.max_unfinished = max_locks if passes_failures else INT32_MAX
+        deliveries.max_distance = INT64_MAX if passes_failures else max_locks
+        self.max_locks, self.passes_failures = max_locks, passes_failures
         self.may_renew, self.has_dead_letters = may_renew, has_dead_letters
 
     def restore(self, ranges, int64_t now_ms):
@@ -261,9 +277,37 @@ cdef class ShareWindow:
     def unfinished_count(self):
         return self.deliveries.size
 
-    def next_offset(self):
+    @property
+    def is_full(self):
+        """True if it takes no new record."""
+        return self.deliveries.room_from(self.deliveries.end_offset) <= 0
+
+    def has_records(self, int64_t bound):
+        """True if a record below the `bound` can be acquired. It decides whose turn is next, so a read follows it."""
+        if self.poison_end:
+            self.first_poison = INT64_MAX
+            if not (self.is_turn_of_others and 0 <= self.next_offset() < bound):
+                self.first_poison = self.poison_end
+                if not self.has_due_poison():
+                    self.first_poison = self.poison_end = 0
+        return 0 <= self.next_offset() < bound
+
+    cdef bint has_due_poison(self) noexcept:
+        cdef Unfinished record
+        for record in self.deliveries.records[self.deliveries.index_of(self.first_poison) : self.deliveries.size]:
+            if self.is_due(record) and record.status.count >= self.suspicious_count():
+                return True
+        return False
+
+    cpdef int64_t next_offset(self) except -2:
         """The lowest offset that can be acquired. -1 if the window is full."""
-        return self.deliveries.next_offset(self.due_ms)
+        cdef Unfinished record
+        if not self.first_poison:
+            return self.deliveries.next_offset(self.due_ms)
+        for record in self.deliveries.records[: self.deliveries.size]:
+            if self.is_due(record):
+                return record.offset
+        return -1 if self.is_full else self.deliveries.end_offset
 
     def next_expiry_ms(self):
         """The end of the first lock or delay, or None."""
@@ -278,8 +322,13 @@ cdef class ShareWindow:
         """The Change that gives the first unfinished record its status, or None."""
         return self.deliveries.status_of(self.deliveries.start())
 
-    cdef inline bint is_due(self, Status status) noexcept:
-        return status.state == AVAILABLE and status.until_ms <= self.due_ms
+    def owners(self):
+        return self.deliveries.owners()
+
+    cdef inline bint is_due(self, Unfinished record) noexcept:
+        if record.status.state != AVAILABLE or record.status.until_ms > self.due_ms:
+            return False
+        return record.offset >= self.first_poison or record.status.count < self.suspicious_count()
 
     def archiving(self):
         """The records that wait for their dead letters."""
@@ -288,6 +337,31 @@ cdef class ShareWindow:
     def take_unwritten(self):
         changes, self.unwritten = self.unwritten, []
         return changes
+
+    def to_store(self, list changes not None):
+        """The ranges (first offset, last offset, state, count) that store these changes.
+
+        A coordinator joins only ranges of the same state and count, so their number would grow behind a record that
+        stays. In a long window, one range therefore replaces all between two unfinished records. Its count makes it win.
+        """
+        cdef Change change
+        cdef Deliveries deliveries = self.deliveries
+        cdef Py_ssize_t index
+        cdef int64_t start = deliveries.start(), end
+        cdef bint is_long = self.passes_failures and deliveries.end_offset - start > self.max_locks
+        cdef list ranges = []
+        cdef dict finished = {}
+        for change in changes:
+            if change.last_offset < start:
+                continue
+            if is_long and change.status.state in (ACKNOWLEDGED, ARCHIVED):
+                index = deliveries.index_of(change.first_offset)
+                if index and index == deliveries.index_of(change.last_offset + 1):
+                    end = deliveries.records[index].offset if index < deliveries.size else deliveries.end_offset
+                    finished[index] = deliveries.records[index - 1].offset + 1, end - 1, ACKNOWLEDGED, INT16_MAX
+                    continue
+            ranges.append((max(change.first_offset, start), change.last_offset, change.state, change.count))
+        return ranges + list(finished.values())
 
     # --- acquiring ---
 
@@ -323,8 +397,13 @@ cdef class ShareWindow:
         for change in new_units:
             self.add_unit(change)
         self.deliveries.apply_all(acquired)
+        cdef bint is_trimmed = demand.is_exact and self.passes_failures
         if aborted:
-            acquired = self.without_aborted(acquired, batches, aborted)
+            self.archive_aborted(batches, aborted)
+        if is_trimmed:
+            self.archive_compacted(data)
+        if aborted or is_trimmed:
+            acquired = self.unfinished_in(acquired)
         if not batches.has_records_in(acquired):
             # librdkafka does not acknowledge such a response, so its locks would stop the partition.
             for change in acquired:
@@ -335,6 +414,11 @@ cdef class ShareWindow:
             if change.status.count >= self.deliveries.max_deliveries:
                 self.note_last_delivery(change)
         demand.has_records, demand.has_poison = True, is_poison
+        self.is_turn_of_others = is_poison
+        if is_poison and self.passes_failures:
+            self.poison_end = (<Change>acquired[len(acquired) - 1]).last_offset + 1
+        if is_trimmed:
+            data = trimmed(data, (<Change>acquired[0]).first_offset, (<Change>acquired[len(acquired) - 1]).last_offset)
         return acquired, data
 
     cdef int note_last_delivery(self, Change change) except -1:
@@ -357,8 +441,7 @@ cdef class ShareWindow:
         """Adds available records, unit by unit. Returns how many are still wanted."""
         cdef Change unit
         cdef int32_t count
-        while self.units and (<Change>self.units[0]).last_offset < self.deliveries.start():
-            del self.units[0]
+        self.units = [unit for unit in self.units if self.has_unfinished(unit)]
         for unit in self.units:
             count = self.highest_available_count(unit)
             if count < 0:
@@ -372,6 +455,10 @@ cdef class ShareWindow:
             wanted -= self.choose_in(unit, acquired, batches, demand, wanted, now_ms)
         return wanted
 
+    cdef bint has_unfinished(self, Change unit) noexcept:
+        cdef Py_ssize_t index = self.deliveries.index_of(unit.first_offset)
+        return index < self.deliveries.size and self.deliveries.records[index].offset <= unit.last_offset
+
     cdef int32_t suspicious_count(self) noexcept:
         """A unit with a record that has failed so often is delivered alone, and in parts."""
         if self.deliveries.max_deliveries > HIGHEST_COUNT:
@@ -384,7 +471,7 @@ cdef class ShareWindow:
         cdef int32_t count = -1
         cdef Py_ssize_t low = deliveries.index_of(unit.first_offset), high = deliveries.index_of(unit.last_offset + 1)
         for record in deliveries.records[low:high]:
-            if self.is_due(record.status):
+            if self.is_due(record):
                 count = max(count, record.status.count)
         return count
 
@@ -401,7 +488,7 @@ cdef class ShareWindow:
         for record in deliveries.records[deliveries.index_of(unit.first_offset) : deliveries.size]:
             if record.offset > last_offset:
                 break
-            if not self.is_due(record.status):
+            if not self.is_due(record):
                 continue
             count = min(record.status.count + 1, HIGHEST_COUNT)
             is_last_delivery = deliveries.max_deliveries <= count
@@ -436,12 +523,8 @@ cdef class ShareWindow:
         acquired += units
         return units
 
-    cdef list without_aborted(self, list acquired, Batches batches, list aborted):
+    cdef int archive_aborted(self, Batches batches, list aborted) except -1:
         cdef BatchHeader header
-        cdef Change change
-        cdef Unfinished record
-        cdef Deliveries deliveries = self.deliveries
-        cdef list left = []
         cdef dict ends = {}  # producer id -> the marker of its last aborted transaction that has begun
         cdef list ahead = sorted([(txn.first_offset, txn.last_offset, txn.producer_id) for txn in aborted])[::-1]
         for header in batches.headers:
@@ -450,8 +533,32 @@ cdef class ShareWindow:
                 ends[producer_id] = marker_offset
             is_data = header.attributes & (KS_TRANSACTIONAL | KS_CONTROL) == KS_TRANSACTIONAL
             if is_data and header.base_offset < ends.get(header.producer_id, -1):
-                self.archive(header.base_offset, header.last_offset, ACQUIRED)
-                self.archive(header.base_offset, header.last_offset, AVAILABLE)
+                self.archive_absent(header.base_offset, header.last_offset + 1)
+        return 0
+
+    cdef int archive_compacted(self, bytes data) except -1:
+        """Archives the offsets that these batches have lost, because a small fetch could otherwise get only those."""
+        cdef int64_t offset
+        for batch in iter_batches(data):
+            if batch.count < batch.next_offset - batch.base_offset:
+                offset = batch.base_offset
+                for record in batch.records():
+                    self.archive_absent(offset, record.offset)
+                    offset = record.offset + 1
+                self.archive_absent(offset, batch.next_offset)
+        return 0
+
+    cdef int archive_absent(self, int64_t offset, int64_t end_offset) except -1:
+        if offset < end_offset:
+            self.archive(offset, end_offset - 1, ACQUIRED)
+            self.archive(offset, end_offset - 1, AVAILABLE)
+        return 0
+
+    cdef list unfinished_in(self, list acquired):
+        cdef Change change
+        cdef Unfinished record
+        cdef Deliveries deliveries = self.deliveries
+        cdef list left = []
         for change in acquired:
             for record in deliveries.records[deliveries.index_of(change.first_offset) : deliveries.size]:
                 if record.offset > change.last_offset:

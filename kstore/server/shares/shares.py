@@ -57,8 +57,10 @@ class Shares(Coordinator["StateRunner"]):
     @cached_property
     def sessions(self) -> Sessions:
         from kstore.server.shares.sessions import Sessions
+        from kstore.server.shares.silent_members import SilentMembers
 
         self.started_sessions = Sessions(self._context, self.client)
+        SilentMembers(self.started_sessions, self._groups).check_later()
         return self.started_sessions
 
     @cached_property
@@ -70,6 +72,10 @@ class Shares(Coordinator["StateRunner"]):
     def check_enabled(self) -> None:
         if not self._context.backend.share_version:
             raise UnsupportedVersionError(f"share groups are off: the cluster needs the feature {SHARE_VERSION}=1")
+
+    def has_locks_on(self, connection: Connection) -> bool:
+        """Such a connection is not idle: its worker is doing a job, which a close would give to another one."""
+        return self.started_sessions is not None and self.started_sessions.has_locks_on(connection)
 
     def on_connection_closed(self, connection: Connection) -> None:
         if self.started_sessions is not None:

@@ -33,11 +33,7 @@ class StateWrites:
 
     def compose(self, changes: list[Change], window: ShareWindow, leader_epoch: int) -> None:
         start_offset = window.start_offset
-        ranges = [
-            Range(max(each.first_offset, start_offset), each.last_offset, each.state, each.count)
-            for each in changes
-            if each.last_offset >= start_offset
-        ]
+        ranges = list(map(Range._make, window.to_store(changes)))
         finished_count = min(window.end_offset - start_offset - window.unfinished_count, 2**31 - 1)
         self.sent = ShareState(self.stored.state_epoch, leader_epoch, start_offset, finished_count, ranges)
 

@@ -7,7 +7,7 @@ from kstore.model import LONG_MAX, TopicPartition
 from kstore.server.config.config_keys import OWN_KEYS, broker_key
 from kstore.server.config.describe_config import describe_broker
 from kstore.server.config.dynamic_config import check_topic
-from kstore.server.config.safe_defaults import NO_DELIVERY_LIMIT, REDELIVERY_DELAY, SAFE_DEFAULTS, SEGMENT_LIMITS
+from kstore.server.config.safe_defaults import NO_DELIVERY_LIMIT, SAFE_DEFAULTS
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.groups.group_configs import DEAD_LETTER_TOPIC, DELIVERY_LIMIT, GROUP_KEYS, describe_group
 from kstore.server.main import main
@@ -28,9 +28,7 @@ def applied(key, own, *overrides, replicas=1):
     return int(entry.value)
 
 
-@pytest.mark.parametrize(
-    "name", sorted(SAFE_DEFAULTS.keys() - {REDELIVERY_DELAY, SEGMENT_LIMITS, "transaction.version"})
-)
+@pytest.mark.parametrize("name", [name for name in SAFE_DEFAULTS if " " not in name and name != "transaction.version"])
 def test_table_has_kafkas_value_and_its_key_selects_it(name):
     key = OWN_KEYS.get(name) or broker_key(name) or GROUP_KEYS[name]
     config = config_with(CLUSTER, KAFKA)
@@ -158,3 +156,18 @@ def test_check_lists_only_the_defaults_that_differ_for_the_file(tmp_path, capsys
 )
 def test_compressed_record_may_be_as_large_as_an_uncompressed_one(own, overrides, expected):
     assert applied("max.decompressed.message.bytes", own, *overrides) == expected
+
+
+@pytest.mark.parametrize(
+    ("overrides", "expected"),
+    [
+        ([], "300000"),
+        ([KAFKA], "30000"),
+        (["group.share.record.lock.duration.ms=20000"], "20000"),
+        (["group.share.max.record.lock.duration.ms=60000"], "60000"),
+        (["group.share.max.record.lock.duration.ms=3600000"], "300000"),
+    ],
+)
+def test_lock_lasts_five_minutes_unless_the_broker_allows_less(overrides, expected):
+    (entry,) = describe_group({}, config_with(*overrides), ["share.record.lock.duration.ms"])
+    assert entry.value == expected

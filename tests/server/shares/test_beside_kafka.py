@@ -221,6 +221,27 @@ def test_kafka_and_kstore_continue_a_group_on_one_directory(tmp_path, new_queue)
 
 
 @pytest.mark.slow
+def test_kafka_continues_a_group_that_is_far_beyond_its_failing_record(tmp_path, new_queue):
+    with KstoreServer(tmp_path / "data", overrides=SMALL | {"kstore.defaults": "safe"}) as kstore:
+        queue = new_queue(kstore.port)
+        queue.produce(1, *[10_000] * 100)
+        holder, member = queue.member("holder"), queue.member()
+        assert holder.take(max_records=1) == [(0, 0, 1)]
+        while ranges := member.fetch(max_wait_ms=1000):
+            assert member.acknowledge(*((first, last, ACCEPT) for first, last, _ in ranges)) == "NONE"
+        assert (holder.leave((0, 0, RELEASE)), queue.offsets()) == ("NONE", {0: (0, 1)})
+        queue.produce(2)
+        kstore.stop()
+        with KafkaBroker(KAFKA_4, tmp_path / "data", overrides=SMALL) as kafka:
+            queue.move_to(kafka.port)
+            member, found = queue.member(), {}
+            while len(found) < 3:
+                found |= by_offset(ranges := member.take())
+                assert member.acknowledge(*((first, last, ACCEPT) for first, last, _ in ranges)) == "NONE"
+            assert found == {0: 2, 1_000_001: 1, 1_000_002: 1}
+
+
+@pytest.mark.slow
 def test_reset_under_kafka_is_not_taken_for_a_lost_tail(tmp_path, new_queue):
     with KstoreServer(tmp_path / "data", overrides=SMALL) as kstore:
         queue = new_queue(kstore.port)

@@ -3,10 +3,13 @@
 import pytest
 from confluent_kafka import Producer
 
+from kstore import LogStore, Message
 from kstore.clock import ManualClock
 from kstore.common.steps import finish
 from kstore.log.queues.deliveries import AVAILABLE
+from kstore.server.network.listener import SWEEP_MS
 from kstore.server.responses.problems import find_problems
+from kstore.server.shares import silent_members
 from tests.cli.run import Kstore
 from tests.server.access.requests import ask
 from tests.server.shares.share_clients import ACCEPT, GROUP_RESOURCE, REJECT, RELEASE, SMALL, letters, wait
@@ -150,21 +153,122 @@ def test_delivery_count_stays_within_its_16_bits(broker, new_queue):
     assert fail(broker, queue, member, 4) == 32_000
 
 
-def test_status_names_the_record_that_holds_a_partition_up(broker, new_queue, kstore):
+def test_records_pass_failing_ones_until_too_many_are_unfinished(broker, new_queue):
     queue = new_queue(broker.port, share_partition_max_record_locks=100)
+    queue.produce(99, *[1] * 150)
+    member = queue.member()
+    assert member.take(max_records=99) == [(0, 98, 1)]
+    member.acknowledge((0, 98, RELEASE))
+    for offset in range(99, 240):
+        assert (member.fetch(), member.acknowledge((offset, offset, ACCEPT))) == ([(offset, offset, 1)], "NONE")
+    assert (member.fetch(), member.fetch((240, 240, RELEASE)), held(broker)) == ([(240, 240, 1)], [], [])
+    later(broker, queue, 100)
+    assert member.fetch(max_records=1) == [(0, 0, 2)]
+    [(offset, reason)] = held(broker)
+    assert (offset, "the first of 100 unfinished records, and later records wait" in reason) == (0, True)
+
+
+def test_slow_failures_take_turns_with_each_other_and_with_good_records(broker, new_queue):
+    """Each delivery lasts so long that all failing records are due again."""
+    queue, good, bad = new_queue(broker.port), [], []
+    queue.produce(1, 1, 1, 1, 1, 1, 1, 1)
+    member = queue.member()
+    ranges = member.take(max_records=1)
+    for _ in range(30):
+        [(offset, _, _)] = ranges
+        (bad if offset < 3 else good).append(offset)
+        assert member.acknowledge((offset, offset, RELEASE if offset < 3 else ACCEPT)) == "NONE"
+        later(broker, queue, LONGEST_DELAY_MS)
+        ranges = member.fetch(max_records=1)
+    assert (good, set(bad[-3:])) == ([3, 4, 5, 6, 7], {0, 1, 2})
+
+
+def stored_ranges(broker):
+    def read(app):
+        (runner,) = app.context.shares.loaded_runners()
+        return [each for entry in runner.shard._entries.values() for each in entry.state().state_batches]
+
+    return broker.call(read)
+
+
+def test_state_behind_a_failing_record_stays_small_and_survives_a_restart(start_broker, new_queue, kstore):
+    broker = start_broker(overrides=SAFE, clock=ManualClock())
+    queue = new_queue(broker.port)
     queue.produce(1)
     member = queue.member()
     member.take()
     member.acknowledge((0, 0, RELEASE))
-    assert held(broker) == []
-    queue.produce(99, 1)
-    assert (member.fetch(), member.acknowledge((1, 99, ACCEPT))) == ([(1, 99, 1)], "NONE")
     later(broker, queue, 100)
-    fail(broker, queue, member, 6)
+    fail(broker, queue, member, 5)
+    assert member.fetch() == [(0, 0, 7)]
+    queue.produce(*[500] * 12)
+    while ranges := member.fetch():
+        [(first, last, _)] = ranges
+        assert member.acknowledge((first, last, *[ACCEPT, REJECT] * 250)) == "NONE"
+    assert (len(stored_ranges(broker)), member.leave((0, 0, RELEASE))) == (2, "NONE")
+    broker.stop()
+    broker = start_broker(overrides=SAFE, clock=ManualClock())
+    wait(lambda: held(broker))
     ran = kstore("cluster", "status", "--wait", "30", "-b", f"127.0.0.1:{broker.port}")
-    assert ran.status == 0
+    assert (ran.status, "it has been delivered 7 times" in ran.out) == (0, True)
     assert f"Record keeps failing: {queue.name}-0, offset 0" in ran.out
-    assert "it has been delivered 7 times, and later records wait for it" in ran.out
+    queue.move_to(broker.port)
+    queue.produce(1)
+    member = queue.member()
+    assert member.take() == [(6001, 6001, 1)]
+    later(broker, queue, LONGEST_DELAY_MS)
+    assert (member.fetch((6001, 6001, ACCEPT)), member.acknowledge((0, 0, ACCEPT))) == ([(0, 0, 8)], "NONE")
+    assert (queue.offsets(), held(broker)) == ({0: (6002, 0)}, [])
+
+
+def test_small_fetch_locks_and_gets_only_its_part_of_a_batch(broker, new_queue):
+    queue = new_queue(broker.port)
+    queue.produce(1000, value=bytes(100))
+    first, second, usual = queue.member("a"), queue.member("b"), queue.member("c")
+    assert (first.take(max_records=1), first.sent_offsets) == ([(0, 0, 1)], [0])
+    assert (second.take(max_records=3), second.sent_offsets) == ([(1, 3, 1)], [1, 2, 3])
+    assert usual.take() == [(4, 999, 1)]
+
+
+def test_small_fetch_gets_no_offset_that_compaction_has_emptied(start_broker, new_queue, tmp_path):
+    with LogStore.open(tmp_path / "data") as store:
+        store.create("jobs", cleanup_policy="compact")
+        (log := store.log("jobs")).extend([Message("job", key=key) for key in "aabbbcc"])
+        log.compact()
+    broker = start_broker(overrides=SAFE)
+    queue = new_queue(broker.port, "jobs", topic_id=broker.call(lambda app: app.context.topics.image.topics["jobs"].id))
+    member = queue.member()
+    assert [member.take(max_records=1) for _ in range(3)] == [[(1, 1, 1)], [(4, 4, 1)], [(6, 6, 1)]]
+
+
+def test_long_job_keeps_its_lock_and_its_connection_but_a_silent_member_does_not(start_broker, new_queue, monkeypatch):
+    monkeypatch.setattr(silent_members, "CHECK_INTERVAL_S", 0.01)
+    broker = start_broker(overrides=SAFE, clock=(clock := ManualClock()))
+    queue = new_queue(broker.port, share_record_lock_duration_ms=3_600_000)
+    queue.produce(3)
+    busy, gone, silent, other = map(queue.member, ("busy", "gone", "silent", "other"))
+    assert [each.take(max_records=1) for each in (busy, gone, silent)] == [[(0, 0, 1)], [(1, 1, 1)], [(2, 2, 1)]]
+    epoch, *_ = [queue.heartbeat(member_id=name).member_epoch for name in ("busy", "gone", "silent")]
+    queue.heartbeat(-1, "gone")  # as a client does after its max.poll.interval.ms
+    for _ in range(2):
+        clock.advance(30_000)
+        epoch = queue.heartbeat(epoch, "busy").member_epoch
+    broker.call(lambda app: app.context.groups.runner_for(queue.name).tick())
+    wait(
+        lambda: on_partition(
+            broker, queue, lambda share, _: share.window.next_expiry_ms() < clock.monotonic_ms() + 1000
+        )
+    )
+    later(broker, queue, 100)
+    assert other.take() == [(2, 2, 2)]
+
+    def close_idle_connections(app):
+        for _ in range(app.context.config.connections_max_idle_ms // SWEEP_MS + 2):
+            app.listeners.sweep()
+
+    broker.call(close_idle_connections)
+    assert busy.acknowledge((0, 0, ACCEPT)) == gone.acknowledge((1, 1, ACCEPT)) == "NONE"
+    assert queue.client.socket.recv(1) == b""
 
 
 def test_record_waits_for_its_refused_dead_letter(broker, new_queue):

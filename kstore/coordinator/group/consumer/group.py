@@ -178,6 +178,9 @@ class ConsumerGroup(Group):
             )
         return subscription
 
+    def on_expired(self, member_id: str) -> None:
+        """The member was removed because its session has timed out. Only a share group has to remember that."""
+
     def preferred_assignor(self, offered: tuple[str, ...]) -> str:
         """The offered assignor that most members ask for. In a tie the first one."""
         return max(offered, key=self.assignors.__getitem__)

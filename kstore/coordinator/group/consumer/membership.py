@@ -92,6 +92,7 @@ def on_session_timeout(group: ConsumerGroup, member_id: str, context: DecisionCo
     if member_id in group.subscriptions:
         with Changes(group, context) as changes:
             remove_members(changes, [member_id], "session timeout")
+        group.on_expired(member_id)
 
 
 def on_rebalance_timeout(group: ConsumerGroup, member_id: str, context: DecisionContext) -> None:

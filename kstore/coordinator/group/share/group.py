@@ -20,6 +20,7 @@ from kstore.errors import GroupIdNotFoundError
 from kstore.errors.kafka_words import worded
 
 NO_STATES = States()
+MAX_EXPIRED_MEMBERS = 1000
 
 
 class ShareGroup(ConsumerGroup):
@@ -37,6 +38,8 @@ class ShareGroup(ConsumerGroup):
         self.checked_topics: Topics | None = None
         self.checked_names: frozenset[str] = frozenset()
         self.next_check_ms = 0
+        # The last members whose sessions have timed out, and that have not joined again. They are not stored.
+        self.expired_members: dict[str, None] = {}
 
     def replay(self, key: NewerKey, value: bytes | None) -> None:
         if key.record_type == records.STATES.type:
@@ -50,6 +53,11 @@ class ShareGroup(ConsumerGroup):
     @property
     def state(self) -> GroupState:
         return STABLE if self.subscriptions else super().state
+
+    def on_expired(self, member_id: str) -> None:
+        self.expired_members[member_id] = None
+        if len(self.expired_members) > MAX_EXPIRED_MEMBERS:
+            del self.expired_members[next(iter(self.expired_members))]
 
     def preferred_assignor(self, offered: tuple[str, ...]) -> str:
         return "simple"

@@ -67,6 +67,7 @@ def _stay(group: ShareGroup, changes: Changes, request: HeartbeatRequest) -> Hea
     topics = metadata.topics()
     if member_id not in group.subscriptions:
         logger.info("%s: %s joins", group, quote(member_id))
+        group.expired_members.pop(member_id, None)
     subscription = updated_subscription(group.subscriptions.get(member_id, NO_SUBSCRIPTION), request)
     is_changed = subscriptions.update_subscription(changes, member_id, subscription)
     if is_changed or subscriptions.has_other_topics(group, topics):
