@@ -5,9 +5,10 @@ import signal
 import sys
 from collections.abc import Sequence
 
-from kstore.cli.commands import acls, certs, completion, forward, groups, quotas, users
+from kstore.cli.commands import acls, certs, completion, forward, quotas, users
 from kstore.cli.commands.cluster import command as cluster
 from kstore.cli.commands.consume import command as consume
+from kstore.cli.commands.groups import command as groups
 from kstore.cli.commands.log import command as log
 from kstore.cli.commands.produce import command as produce
 from kstore.cli.commands.remote import command as remote

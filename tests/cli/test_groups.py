@@ -15,7 +15,7 @@ from tests.judge.heartbeats import JOIN, GroupClient
 from tests.judge.java import wait_until
 from tests.judge.kafka import KafkaBroker
 from tests.judge.tools import KafkaTools
-from tests.server.shares.share_clients import Queue
+from tests.server.shares.share_clients import REJECT, Queue
 
 pytestmark = pytest.mark.extended
 
@@ -298,3 +298,53 @@ def test_member_of_a_share_group_stops_at_a_count_beyond_one_fetch(kstore, broke
         queue.produce(*[1] * 150)
         result = kstore("consume", queue.name, "--share-group", queue.name, "-n", 102, "-b", f"127.0.0.1:{broker.port}")
         assert (result.out.count("job"), queue.offsets()) == (102, {0: (102, 48)})
+
+
+# --- config ---
+
+
+def own_keys(kstore: Kstore, bootstrap: str, group: str) -> dict[str, str]:
+    rows = kstore("groups", "config", group, "--json", "-b", bootstrap).rows
+    return {row["key"]: row["value"] for row in rows if row["source"] == "group"}
+
+
+def test_config_sets_and_deletes_the_keys_of_a_group(kstore: Kstore, bootstrap: str, group: str) -> None:
+    lock = "share.record.lock.duration.ms"
+    ran = kstore("groups", "config", group, "--set", f"{lock}=1m", "-b", bootstrap)
+    assert (ran.out, f"there is no group {group} yet" in ran.err) == (f"altered {group}\n", True)
+    assert own_keys(kstore, bootstrap, group) == {lock: "60000"}
+    assert kstore("groups", "config", group, "--delete", lock, "-b", bootstrap).status == 0
+    assert own_keys(kstore, bootstrap, group) == {}
+
+
+@pytest.mark.parametrize(
+    ("words", "status", "text"),
+    [
+        ("--set share.record.lock.duration.ms=2h", 1, "group.share.max.record.lock.duration.ms"),
+        ("--set lock=1", 1, "lock"),
+        ("--delete share.isolation.levl", 1, "share.isolation.level"),
+        ("--set a=1 --delete a", 2, "both --set and --delete"),
+        ("--dead-letters failed", 2, "must begin with dlq."),
+        ("--dead-letters --set share.isolation.level=none", 1, "share.isolation.level"),
+    ],
+)
+def test_config_refuses_a_slip_and_changes_nothing(
+    kstore: Kstore, bootstrap: str, group: str, words: str, status: int, text: str
+) -> None:
+    ran = kstore("groups", "config", group, *words.split(), "-b", bootstrap)
+    assert (ran.status, text in ran.err, own_keys(kstore, bootstrap, group)) == (status, True, {})
+    assert group not in kstore("topics", "list", "-b", bootstrap).out
+
+
+@pytest.mark.parametrize("has_topic", [False, True])
+def test_one_step_gives_a_group_dead_letters_with_copies(
+    kstore: Kstore, bootstrap: str, group: str, has_topic: bool
+) -> None:
+    if has_topic:
+        kstore("topics", "create", f"dlq.{group}", "-b", bootstrap)
+    assert kstore("groups", "config", group, "--dead-letters", "-b", bootstrap).status == 0
+    with closing(Queue(int(bootstrap.rpartition(":")[2]), group)) as queue:
+        queue.produce(1)
+        member = queue.member()
+        assert (member.take(), member.acknowledge((0, 0, REJECT))) == ([(0, 0, 1)], "NONE")
+        assert kstore("consume", f"dlq.{group}", "--from", "beginning", "-n", 1, "-b", bootstrap).out == "job\n"

@@ -10,10 +10,12 @@ from kstore.cli.clients.partition import Partition
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.refusals import refusal
 from kstore.cli.clients.survey import Survey
+from kstore.cli.inspection import configs
 from kstore.cli.inspection.topics import total
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import Bounds, Key
 from kstore.cluster.access.acl import Operation
+from kstore.cluster.image import GROUP_RESOURCE
 from kstore.errors import InvalidRequestError
 from kstore.errors.names import error_codes, error_name
 from kstore.model import GROUPS_TOPIC, JsonObject
@@ -37,6 +39,7 @@ SHARE_VERSIONS = range(2)
 CLASSIC, CONSUMER, SHARE = "Classic", "Consumer", "Share"
 # The state of a group that does not exist.
 DEAD = "Dead"
+CONFIG_SOURCES = configs.SOURCES | {8: "group"}
 NOT_OF_THAT_TYPE = error_codes("GROUP_ID_NOT_FOUND", "UNSUPPORTED_VERSION")
 ONE_GROUP_VERSIONS, MANY_GROUPS_VERSIONS = range(2, 8), range(8, 9)
 
@@ -198,6 +201,17 @@ def _find_newer(pool: Pool, group: Group) -> None:
 
 def _first_code(response: DescribeGroupsResponse | NewerResponse) -> list[int]:
     return [response.groups[0].error_code]
+
+
+def read_group_config(pool: Pool, name: str) -> list[JsonObject]:
+    """All keys of a group, which need not exist. Raises CommandError."""
+    (result,) = pool.ask_any(configs.describe_request(GROUP_RESOURCE, [name], None), configs.VERSIONS).results
+    if result.error_code:
+        raise refusal(result.error_code, result.error_message, f"group {name}")
+    return [
+        {"key": each.name, "value": each.value, "source": CONFIG_SOURCES.get(each.config_source, configs.DEFAULT)}
+        for each in sorted(result.configs, key=lambda each: each.name)
+    ]
 
 
 def may_list_all_groups(survey: Survey) -> bool:

@@ -13,6 +13,7 @@ from kstore.cli.inspection.retention import read_defaults
 from kstore.cli.terminal.output import brokers_text
 from kstore.cli.terminal.progress import duration_text
 from kstore.errors import NONE, ClusterAuthorizationError
+from kstore.log.storage.directory import shell_word
 from kstore.model import JsonObject
 from kstore.protocol.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 from kstore.protocol.problem_kinds import ProblemKind
@@ -43,7 +44,7 @@ class Wording(NamedTuple):
     advice: str
 
 
-# The worst first. `{topic}`, `{partition}` and `{log_dir}` are those of the problem.
+# The worst first. `{topic}`, `{partition}` and `{log_dir}` are those of the problem, quoted for a shell.
 WORDINGS: Mapping[str, Wording] = {
     ProblemKind.LOST_RECORDS: Wording(
         "Records lost",
@@ -189,7 +190,8 @@ WORDINGS: Mapping[str, Wording] = {
         "Record keeps failing",
         "warn",
         "The group retries this record until a member accepts or rejects it. Repair the members, or give the group a"
-        ' usable dead-letter topic or a delivery limit (docs/broker/groups.md, "A record that keeps failing").',
+        " usable dead-letter topic with `kstore groups config GROUP --dead-letters`"
+        ' (docs/broker/groups.md, "A record that keeps failing").',
     ),
     ProblemKind.HANGING_TRANSACTION: Wording(
         "Transaction hangs",
@@ -430,7 +432,11 @@ def _row(problem: DescribeClusterResponse.BrokerProblem, broker: int) -> JsonObj
         "unreadable": problem.is_unreadable,
         "detail": problem.detail or None,
         "left_out": problem.left_out,
-        "advice": wording.advice.format(topic=problem.topic, partition=problem.partition, log_dir=problem.log_dir),
+        "advice": wording.advice.format(
+            topic=shell_word(problem.topic or ""),
+            partition=problem.partition,
+            log_dir=shell_word(problem.log_dir or ""),
+        ),
     }
 
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.cli.clients.options import add_connection
 from kstore.cli.clients.refusals import NO_SUCH_GROUP, DeniedError
+from kstore.cli.commands.groups.config import add_config
 from kstore.cli.inspection.completers import complete_groups
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
@@ -87,7 +88,7 @@ kstore groups reset-offsets billing --all-topics --by -100 --execute          re
 
 
 def add_commands(commands: Commands) -> None:
-    group = add_group(commands, "groups", "list, describe and delete consumer groups, and reset their offsets")
+    group = add_group(commands, "groups", "list, describe, configure and delete groups, and reset their offsets")
     examples = "kstore groups list\nkstore groups list --json"
     listing = add_command(
         group,
@@ -170,6 +171,7 @@ def add_commands(commands: Commands) -> None:
         "--execute", action="store_true", help="with --idle-since: delete the groups; without it they are only shown"
     )
     add_json(delete)
+    add_config(group)
     for parser in group.choices.values():
         add_connection(parser)
 

@@ -1,0 +1,4 @@
+"""`kstore groups`: consumer groups and share groups.
+
+In dependency order: config, command.
+"""
