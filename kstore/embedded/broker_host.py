@@ -31,7 +31,7 @@ from kstore.embedded.process.wakeup import Wakeup
 from kstore.embedded.reading.lookup import Place
 from kstore.embedded.topic_truncation import TopicTruncation
 from kstore.embedded.truncating import Truncation
-from kstore.errors import ClosedError, UnknownTopicOrPartitionError
+from kstore.errors import ClosedError, OffsetConflictError, UnknownTopicOrPartitionError
 from kstore.log.partition.append import LogAppendInfo
 from kstore.log.partition.partition_log import HIGH_WATERMARK, FetchData
 from kstore.model import LONG_MAX, TopicPartition
@@ -234,7 +234,12 @@ class BrokerHost(Guard):
         def check() -> None:
             check_next_offset(partition.log.topic_partition, partition.log.log_end_offset, expected_offset)
 
-        return self.append_if(partition, data, now_ms, check)
+        try:
+            return self.append_if(partition, data, now_ms, check)
+        except OffsetConflictError as conflict:
+            if partition.log.high_watermark < conflict.actual:  # A retry would fail too, until the flush.
+                self.flush(partition)
+            raise
 
     def append_if(self, partition: Partition, data: bytearray, now_ms: int, check: Callable[[], None]) -> LogAppendInfo:
         log = partition.log

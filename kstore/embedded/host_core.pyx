@@ -95,7 +95,13 @@ cdef class HostCore(Monitor):
     cdef LogAppendInfo append_batch(
         self, PartitionCore partition, bytearray data, int64_t now_ms, expected_offset, BatchBuilder builder
     ):
-        cdef LogAppendInfo info = self.store_batch(partition, data, now_ms, expected_offset, builder)
+        cdef LogAppendInfo info
+        try:
+            info = self.store_batch(partition, data, now_ms, expected_offset, builder)
+        except OffsetConflictError as conflict:
+            if partition.log.needs_flush():  # Until then `end_offset` hides the other record, and a retry fails too.
+                self.flush(partition, conflict.actual)
+            raise
         if partition.log.needs_flush():
             self.flush(partition, info.last_offset + 1)
         return info
@@ -106,6 +112,7 @@ cdef class HostCore(Monitor):
         cdef LogAppendInfo info = None
         cdef CheckedBatch checked = CheckedBatch.__new__(CheckedBatch)
         cdef RecordBatch batch
+        cdef int64_t size
         self.enter()
         try:
             self.check_append(partition, expected_offset)
@@ -113,11 +120,13 @@ cdef class HostCore(Monitor):
             checked.batch = batch = check_built(partition.log._rules, data, builder, now_ms)
             self.check_append(partition, expected_offset)  # A check may run Python code, and so a signal handler.
             if self._is_tended and is_written_natively(partition, batch.data, batch.size_in_bytes, now_ms):
-                self.is_busy = True
+                self.is_busy, size = True, partition.log._active.size
                 try:
                     info = self.write(partition, data, checked, now_ms)
                 except BaseException as error:
-                    self.on_error(error)
+                    # A write that the disk refuses changes nothing, even if an interrupt cuts its report short.
+                    if partition.log._active.size != size:
+                        self.on_error(error)
                     raise
                 finally:
                     self.is_busy = False

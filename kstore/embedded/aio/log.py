@@ -5,13 +5,14 @@ from __future__ import annotations  # `inspect.signature` must not evaluate the 
 import asyncio
 import os
 from asyncio.tasks import sleep
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from time import perf_counter
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
+from weakref import WeakValueDictionary
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import Record
@@ -41,7 +42,7 @@ from kstore.embedded.readonly.log import ReadonlyLog
 from kstore.embedded.readonly.polling import PolledSource
 from kstore.embedded.shared.log import SharedLog
 from kstore.embedded.shared.source import SharedSource
-from kstore.errors import DirectoryInUseError, DiskWaitError, NotCachedError
+from kstore.errors import DirectoryInUseError, DiskWaitError, NotCachedError, OffsetConflictError
 
 if TYPE_CHECKING:
     import socket
@@ -213,12 +214,10 @@ class AsyncLog(AsyncReadonlyLog):
         super().__init__(log)
         self._log = log
         self._turn_began = perf_counter()
-        # The latest flush, and the same one for as long as it has not begun.
-        self._flushing: asyncio.Future[None] | None = None
-        self._next_flush: _Flush | None = None
-        # The tasks in `_write_in_order`, and the lock that keeps their order.
-        self._held_up = 0
-        self._in_order = asyncio.Lock()
+        # A task can wait only for objects of its own event loop. So each loop has its latest flush, and the lock that
+        # keeps the order of its tasks in `_write_in_order`. Both vanish when no task needs them.
+        self._flushes: WeakValueDictionary[asyncio.AbstractEventLoop, _Flush] = WeakValueDictionary()
+        self._lines: WeakValueDictionary[asyncio.AbstractEventLoop, asyncio.Lock] = WeakValueDictionary()
 
     @classmethod
     def open(
@@ -305,7 +304,12 @@ class AsyncLog(AsyncReadonlyLog):
             at_once = partial(append, wait=False, flush=False)
             offsets = await self._write(partial(extend, append), partial(extend, at_once))
         elif (writes := self._source.unflushed_writes()) is not None:
-            offsets = await self._write(partial(log._encode_all(messages, expected_offset), writes.append))
+            try:
+                offsets = await self._write(partial(log._encode_all(messages, expected_offset), writes.append))
+            except OffsetConflictError as conflict:
+                if log.end_offset < conflict.actual:  # A retry would fail too, until the other record is flushed.
+                    await self._flush_to(conflict.actual, writes.flush_to)
+                raise
         else:
             return await self._write(partial(log.extend, messages, expected_offset=expected_offset))
         if writes is not None and offsets:
@@ -318,7 +322,7 @@ class AsyncLog(AsyncReadonlyLog):
         """`try_write` raises DiskWaitError where `write` would wait for another process."""
         if self._source.may_wait:
             return await self._writers.run(write)
-        if self._held_up or self._needs_flush():
+        if (self._lines and asyncio.get_running_loop() in self._lines) or self._needs_flush():
             return await self._write_in_order(write, try_write)
         try:
             result = (try_write or write)()
@@ -337,18 +341,12 @@ class AsyncLog(AsyncReadonlyLog):
         self, write: Callable[[], Result], try_write: Callable[[], Result] | None
     ) -> Result:
         """Waits in a thread for the flush of sealed segments, or for another process."""
-        if not self._held_up:
-            self._in_order = asyncio.Lock()  # The last one may belong to another event loop.
-        self._held_up += 1
-        try:
-            async with self._in_order:
-                if isinstance(self._source, PartitionSource) and self._needs_flush():
-                    await self._writers.run(self._source.flush_rolled)
-                with suppress(DiskWaitError):
-                    return (try_write or write)()
-                return await self._writers.run(write)
-        finally:
-            self._held_up -= 1
+        async with self._lines.setdefault(asyncio.get_running_loop(), asyncio.Lock()):
+            if isinstance(self._source, PartitionSource) and self._needs_flush():
+                await self._writers.run(self._source.flush_rolled)
+            with suppress(DiskWaitError):
+                return (try_write or write)()
+            return await self._writers.run(write)
 
     def batch(
         self, *, linger_ms: Duration = 5, batch_bytes: int = BATCH_BYTES, buffer_bytes: int = BUFFER_BYTES
@@ -370,23 +368,11 @@ class AsyncLog(AsyncReadonlyLog):
 
     async def _flush_to(self, end_offset: int, flush_to: Callable[[int], None]) -> None:
         """Waits until the records below `end_offset` are durable. A cancellation does not stop their flush."""
-        if self._flushing is None or self._flushing.done():
-            self._next_flush = None
-        if (flush := self._next_flush) is None:
-            flush = self._next_flush = _Flush(end_offset)
-            flush.task = self._flushing = asyncio.ensure_future(self._run_flush(flush, self._flushing, flush_to))
-            flush.task.add_done_callback(lambda task: task.cancelled() or task.exception())  # Its waiters get it.
+        flush = self._flushes.get(loop := asyncio.get_running_loop())
+        if flush is None or flush.has_begun or flush.task.done():
+            flush = self._flushes[loop] = _Flush(flush, lambda end: self._writers.run(flush_to, end))
         flush.end_offset = max(flush.end_offset, end_offset)
         await asyncio.shield(flush.task)
-
-    async def _run_flush(
-        self, flush: _Flush, earlier: asyncio.Future[None] | None, flush_to: Callable[[int], None]
-    ) -> None:
-        """The appends that arrive during the earlier flush share this one."""
-        if earlier is not None and not earlier.done():
-            await asyncio.wait([earlier])
-        self._next_flush = None
-        await self._writers.run(flush_to, flush.end_offset)
 
     async def delete_before(self, offset: int) -> int:
         """Deletes the records before `offset`, like `Log.delete_before`."""
@@ -410,12 +396,21 @@ class AsyncLog(AsyncReadonlyLog):
 
 
 class _Flush:
-    """A flush that has not begun, so that more tasks can join it."""
+    """A flush that the tasks of one event loop can join until the earlier one has ended.
 
-    task: asyncio.Future[None]
+    The host shares fsyncs among threads too, but a call in a thread for each task would cost five times the CPU time.
+    """
 
-    def __init__(self, end_offset: int) -> None:
-        self.end_offset = end_offset
+    def __init__(self, earlier: _Flush | None, flush_to: Callable[[int], Awaitable[None]]) -> None:
+        self.end_offset, self.has_begun = 0, False
+        self.task: asyncio.Task[None] = asyncio.create_task(self._run(earlier, flush_to))
+        self.task.add_done_callback(lambda task: task.cancelled() or task.exception())  # Its waiters get it.
+
+    async def _run(self, earlier: _Flush | None, flush_to: Callable[[int], Awaitable[None]]) -> None:
+        if earlier is not None and not earlier.task.done():
+            await asyncio.wait([earlier.task])
+        self.has_begun = True
+        await flush_to(self.end_offset)
 
 
 class AsyncBatch:

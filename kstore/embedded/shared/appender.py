@@ -26,6 +26,7 @@ from kstore.embedded.process.guard import Guard
 from kstore.embedded.process.long_wait import LongWait
 from kstore.embedded.shared.appender_core import AppenderCore, set_size
 from kstore.embedded.shared_page import (
+    DURABLE_OFFSET,
     FLUSHED_OFFSET,
     HAS_FAILED,
     LEADER_EPOCH,
@@ -35,7 +36,7 @@ from kstore.embedded.shared_page import (
     LogEnd,
     SharedPage,
 )
-from kstore.errors import KafkaStorageError
+from kstore.errors import KafkaStorageError, OffsetConflictError
 from kstore.log.config import LogConfig
 from kstore.log.file_table import SHARED_FILE
 from kstore.log.partition.append import AppendRules
@@ -178,7 +179,13 @@ class Appender(Guard, AppenderCore):
     def _append_rarely(self, batch: RecordBatch, now_ms: int, expected_offset: int | Precondition | None) -> None:
         if len(self._written) > MAX_UNFLUSHED_SEGMENTS:
             self.flush()
-        self.run_exclusive(self._append, batch, now_ms, expected_offset)
+        try:
+            self.run_exclusive(self._append, batch, now_ms, expected_offset)
+        except OffsetConflictError as conflict:
+            # Until its flush, `end_offset` hides the other writer's record, and a retry fails too.
+            if self.page[FLUSHED_OFFSET] < min(self.page[DURABLE_OFFSET], conflict.actual):
+                self.sync(conflict.actual)
+            raise
 
     def _append(self, batch: RecordBatch, now_ms: int, expected_offset: int | Precondition | None) -> None:
         self.check()
