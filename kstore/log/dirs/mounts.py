@@ -13,6 +13,8 @@ from kstore._native.system import calls
 from kstore.log.file_table import FAILED_FILE
 
 MOUNTED = calls.MOUNT_TABLE
+# It also shows which directory of its file system each mount has (proc_pid_mountinfo(5)).
+MOUNT_SOURCES = "/proc/self/mountinfo"
 CONFIGURED = "/etc/fstab"
 IN_MEMORY = ("tmpfs", "ramfs")
 
@@ -22,14 +24,21 @@ def read_mount_points(table: str, without: Sequence[str] = ()) -> set[str]:
 
     `without` names the types of file systems to leave out.
     """
+    entries = (row for row in _read_rows(table) if len(row) >= 3)
+    return {_unescaped(path) for _, path, kind, *_ in entries if path.startswith("/") and kind not in without}
+
+
+def _read_rows(table: str) -> list[list[str]]:
     try:
         with FileIO(table) as file:  # `open` is gone if a log is opened while Python exits.
             lines = os.fsdecode(file.readall()).splitlines()
     except OSError:
-        return set()
-    rows = (line.split() for line in lines if not line.lstrip().startswith("#"))
-    entries = (row for row in rows if len(row) >= 3)
-    return {path.replace(r"\040", " ") for _, path, kind, *_ in entries if path.startswith("/") and kind not in without}
+        return []
+    return [line.split() for line in lines if not line.lstrip().startswith("#")]
+
+
+def _unescaped(path: str) -> str:
+    return path.replace(r"\040", " ")
 
 
 def innermost(mount_points: Iterable[str], path: str) -> str | None:
@@ -46,9 +55,19 @@ def refuse_unmounted(directory: str) -> None:
     expected = innermost(listed, os.path.realpath(directory)) or innermost(listed, os.path.abspath(directory))
     if expected is None or not (mounted := read_mount_points(MOUNTED)):
         return
-    if os.path.realpath(expected) not in mounted:
+    point = os.path.realpath(expected)
+    if point not in mounted and not _has_other_disk(point, os.path.realpath(directory)):
         reason = f"the disk at {expected} is not mounted; mount it, or remove its line from {CONFIGURED}"
         raise OSError(errno.ENODEV, reason, directory)
+
+
+def _has_other_disk(point: str, directory: str) -> bool:
+    """True if a file system is mounted between the two. A sandbox's mount of a directory onto itself does not count."""
+    sources = {_unescaped(row[4]): _unescaped(row[3]) for row in _read_rows(MOUNT_SOURCES) if len(row) > 4}
+    inner = innermost(sources, directory)
+    if inner is None or not inner.startswith(f"{point}/"):
+        return False
+    return not sources[inner].endswith(inner[point.rindex("/") :])
 
 
 def _has_files(path: str) -> bool:

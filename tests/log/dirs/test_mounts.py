@@ -28,6 +28,7 @@ def disk(tmp_path, monkeypatch):
     (tmp_path / "mounts").write_text(line(Path("/")))
     monkeypatch.setattr(mounts, "CONFIGURED", str(tmp_path / "fstab"))
     monkeypatch.setattr(mounts, "MOUNTED", str(tmp_path / "mounts"))
+    monkeypatch.setattr(mounts, "MOUNT_SOURCES", str(tmp_path / "mountinfo"))
     return point
 
 
@@ -77,10 +78,26 @@ def test_mount_point_that_is_a_link_is_checked(disk, tmp_path):
     mounts.refuse_unmounted(str(link / "data"))
 
 
-def test_bind_mount_of_a_sandbox_does_not_count_as_the_disk(disk):
-    Path(mounts.MOUNTED).write_text(line(disk / "data"))
+def mount(source: Path, point: Path) -> None:
+    Path(mounts.MOUNTED).write_text(line(point))
+    paths = " ".join(str(each).replace(" ", r"\040") for each in (source, point))
+    Path(mounts.MOUNT_SOURCES).write_text(f"36 35 98:0 {paths} rw - ext4 /dev/vdb rw\n")
+
+
+@pytest.mark.parametrize("subvolume", ["", "/@"])
+def test_bind_mount_of_a_sandbox_does_not_count_as_the_disk(disk, subvolume):
+    mount(Path(f"{subvolume}{disk}/data"), disk / "data")
     with pytest.raises(OSError, match=REFUSAL):
         mounts.refuse_unmounted(str(disk / "data"))
+
+
+@pytest.mark.parametrize("source", ["/", "/volumes/data"])
+def test_disk_that_is_mounted_below_an_absent_one_is_used(disk, source):
+    mount(Path(source), disk / "data")
+    with kstore.Log.open(disk / "data" / "jobs") as log:
+        assert log.append("first") == 0
+    with pytest.raises(OSError, match=REFUSAL):
+        mounts.refuse_unmounted(str(disk / "other"))
 
 
 def test_backup_and_restore_are_refused(disk, tmp_path):
