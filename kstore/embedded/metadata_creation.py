@@ -13,6 +13,7 @@ from kstore.cluster.topic_changes import PartitionBudget, Placement, config_reco
 from kstore.embedded.options import KEEP
 from kstore.log.dirs.manager import LogManager
 from kstore.log.file_table import META_PROPERTIES, PARTITION_METADATA
+from kstore.log.log_id import keep_log_id, read_log_id
 from kstore.log.storage.directory import parse_partition_dir_name, parse_partition_metadata
 from kstore.model import TopicPartition, random_uuid, uuid_to_text
 from kstore.protocol.messages.metadata_records import TopicRecord
@@ -32,6 +33,9 @@ def partitions_without_metadata(directory: str) -> list[TopicPartition]:
 def create_metadata(directory: str, logs: LogManager, partitions: list[TopicPartition], *, now_ms: int) -> MetadataLog:
     """Creates a cluster with the topics of `partitions`. Raises KafkaStorageError, OSError."""
     path = logs.dirs[0].path
+    for partition_path in (os.path.join(path, str(each)) for each in partitions):
+        if read_log_id(partition_path) is not None:  # Its readers would take the topic's id for that of another log.
+            keep_log_id(partition_path)
     directory_id = logs.directory_ids.setdefault(path, random_uuid())
     metadata = MetadataLog.open(path, QuorumVoter(FIRST_NODE_ID, directory_id), now_ms=now_ms, log_dir=logs.dirs[0])
     records = topic_records(directory, metadata.image, partitions, directory_id)

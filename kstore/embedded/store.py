@@ -467,6 +467,11 @@ class LogStore(Closable):
 def open_or_create_metadata(directory: str, config: ServerConfig, logs: LogManager, now_ms: int) -> MetadataLog:
     """Opens or creates the metadata log. Raises ConfigError, CorruptRecordError, KstoreError, OSError."""
     partitions = partitions_without_metadata(directory)
+    if len(partitions) == 1:
+        load("kstore.embedded.waiting_jobs")
+        from kstore.embedded.waiting_jobs import refuse_delayed_jobs
+
+        refuse_delayed_jobs(directory, partitions[0], now_ms)
     if partitions:
         return create_metadata(directory, logs, partitions, now_ms=now_ms)
     _refuse_further_disk(directory, logs)

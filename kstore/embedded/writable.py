@@ -21,6 +21,7 @@ from kstore.embedded.readable import ReadableLog
 from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.writable_source import AppendBatch, WritableSource
 from kstore.errors import ClosedError, KafkaStorageError, MessageTooLargeError, RecordListTooLargeError
+from kstore.errors.disk_full import reporting_full_disk
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.reader_files import find_readers, sync_readers
 from kstore.model import LONG_MAX
@@ -169,7 +170,8 @@ class WritableLog(LogCallsCore, ReadableLog):
         if self._readers is not None:
             if not self._readers.covers(self._source, file):
                 raise ValueError(f"add {file!r} to delete_finished, or the records of this {kind} may be deleted")
-            with suppress(FileExistsError):  # An empty file keeps all records until the first commit.
+            # An empty file keeps all records until the first commit.
+            with suppress(FileExistsError), reporting_full_disk(file):
                 os.close(open_file(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL))
         return file
 

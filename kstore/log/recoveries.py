@@ -87,11 +87,16 @@ def lost_offset(recoveries: Sequence[Recovery], known_id: int, end_offset: int) 
 
 def losses_since(recoveries: Sequence[Recovery], known_id: int, end_offset: int) -> list[Recovery]:
     """The lines after the one with `known_id` that have removed records below `end_offset`. Empty for an unknown id."""
-    for number, known in reversed(list(enumerate(recoveries))):
-        if known.id == known_id:
-            later = recoveries[number + 1 :]
-            return [each for each in later if each.kind != Kind.BEGIN and each.end_offset < end_offset]
-    return []
+    later = lines_since(recoveries, known_id) or ()
+    return [each for each in later if each.kind != Kind.BEGIN and each.end_offset < end_offset]
+
+
+def lines_since(recoveries: Sequence[Recovery], known_id: int) -> Sequence[Recovery] | None:
+    """The lines after the one with `known_id`. None for an unknown id."""
+    for number in reversed(range(len(recoveries))):
+        if recoveries[number].id == known_id:
+            return recoveries[number + 1 :]
+    return None
 
 
 def begin_recoveries(directory: str, leader_epoch: int, end_offset: int = 0) -> None:

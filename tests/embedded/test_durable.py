@@ -260,3 +260,16 @@ def test_unset_variable_opens_nothing(tmp_path, monkeypatch, open_it, path, erro
         open_it(path)
     open_it(":memory:").close()
     assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize("durable", [False, True])
+def test_reader_flushes_the_records_of_a_durable_broker_that_may_be_only_in_memory(tmp_path, monkeypatch, durable):
+    synced = []
+    with kstore.Broker(tmp_path, durable=durable) as broker:
+        broker.create("orders")
+        (log := broker.log("orders")).append("order")
+        reader = kstore.Log.open(log.path, readonly=True)
+        monkeypatch.setattr("kstore.embedded.readonly.source.sync_tail", lambda _, end, __: synced.append(end) or end)
+        log.append("next order")
+        assert ([record.offset for record in reader], reader.end_offset) == ([0, 1], 2)
+    assert synced == [2] * durable

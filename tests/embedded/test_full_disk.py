@@ -1,7 +1,9 @@
 """Each kind of log is closed or killed on a real file system that is full, and is opened again there."""
 
 import errno
+import resource
 import shutil
+import signal
 import subprocess
 import sys
 from contextlib import contextmanager, suppress
@@ -11,8 +13,10 @@ import pytest
 
 import kstore
 from kstore.log.partition import flush, leader_epoch
-from tests.chaos.disk import REAL_FILE_SYSTEMS, fill, small_disk
-from tests.embedded.logs import wait_for
+from kstore.log.segment import batch_walk
+from kstore.log.storage.log_dir import LogDir
+from tests.chaos.disk import REAL_FILE_SYSTEMS, fill, small_disk, why_no_small_disk
+from tests.embedded.logs import in_a_child, open_log, wait_for
 
 pytestmark = pytest.mark.full
 
@@ -119,3 +123,60 @@ def test_append_whose_leader_epoch_finds_no_space_stores_no_record(tmp_path, mon
                     log.append("while it is full")
         wait_for(lambda: has_appended(log))
         assert log.end_offset == 2
+
+
+@contextmanager
+def files_limited_to(size):
+    """For a forked child. Writes beyond the size fail with EFBIG."""
+    signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
+    usual = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (size, usual[1]))
+    try:
+        yield
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, usual)
+
+
+def test_interrupt_during_the_report_of_a_refused_write_leaves_the_log_usable(tmp_path, monkeypatch):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    def append_twice():
+        with open_log(tmp_path) as log:
+            log.append("first")
+            with files_limited_to(1000), pytest.raises(KeyboardInterrupt):
+                log.append(bytes(2000))
+            log.append("second")
+            return {"values": [record.value.decode() for record in log]}
+
+    monkeypatch.setattr(LogDir, "io_error", interrupt)
+    assert in_a_child(append_twice) == {"values": ["first", "second"]}
+
+
+@pytest.mark.parametrize("size_left", [0, 19, 100])
+def test_reader_takes_an_append_that_is_cut_off_under_it_for_no_batch(size_left):
+    content = bytes(size_left)
+    records = SimpleNamespace(size_in_bytes=900_000, read=lambda position, size: content[position : position + size])
+    assert not batch_walk.is_large_batch(records, 0, 900_000)
+    assert not batch_walk.read_old_message(records, 0, 0, 1000, 1).crc_valid
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    "call",
+    [
+        lambda log, disk: log.queue("new"),
+        lambda log, disk: log.cursor("new").reset(1),
+        lambda log, disk: kstore.Log.open(disk / "new", shared=True),
+        lambda log, disk: kstore.forward(log, "central", "127.0.0.1:1", timeout_s=1),
+    ],
+    ids=["queue", "cursor", "shared log", "forwarder"],
+)
+def test_new_file_on_a_full_disk_raises_an_error_of_kstore(tmp_path, call):
+    if reason := why_no_small_disk():
+        pytest.skip(reason)
+    with small_disk(tmp_path / "disk", 4, "tmpfs") as disk, open_log(disk / "log") as log:
+        log.append("first")
+        fill(disk / "filler")
+        with pytest.raises(kstore.KafkaStorageError, match="No space left"):
+            call(log, disk)

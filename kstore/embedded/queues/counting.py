@@ -17,12 +17,15 @@ from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.reading.source import Source
 from kstore.errors import CorruptRecordError, OffsetOutOfRangeError
-from kstore.log.queues.deliveries import ACCEPT, ACKNOWLEDGED, ACQUIRED, AVAILABLE, Change
+from kstore.log.queues.deliveries import ACCEPT, ACKNOWLEDGED, ACQUIRED, ARCHIVED, AVAILABLE, REJECT, Change
 from kstore.model import LONG_MAX
 
 # The mark of a job that the file lists only because of a later one, so that a reset may skip it. Earlier releases
 # ignore it. A count of 0 would not do, because a job that was put back has that too.
 READ_AHEAD = ACCEPT
+INVALID_TIME = -1
+# The years 2001 to 2286 in seconds, which as milliseconds would be due at once.
+IN_SECONDS = range(10**9, 10**10)
 
 
 class QueueCounts(NamedTuple):
@@ -77,16 +80,27 @@ def gone_owners(onlooker: Worker, owners: set[int]) -> set[int]:
 
 
 def not_before_ms(record: Record) -> int:
-    """0 for a record without a valid time."""
+    """0 for a record without a time, and INVALID_TIME if its header is not in milliseconds since 1970."""
     for name, value in reversed(record.headers):
-        if name == NOT_BEFORE and value is not None and value.isdigit():
-            return min(int(value[:20]), LONG_MAX)
+        if name == NOT_BEFORE:
+            if value is None or not value.isdigit():
+                return INVALID_TIME
+            time_ms = min(int(value[:20]), LONG_MAX)
+            return INVALID_TIME if time_ms in IN_SECONDS and record.timestamp >= 10 * IN_SECONDS.stop else time_ms
     return 0
 
 
+def time_error(record: Record) -> str:
+    """The error of a job with INVALID_TIME."""
+    return (
+        f"the header {NOT_BEFORE} must be whole milliseconds since 1970, not {dict(record.headers)[NOT_BEFORE]!r:.80}"
+    )
+
+
 def undelivered(record: Record) -> Change:
-    """The entry that lists a record as a job without a delivery."""
-    until_ms = not_before_ms(record)
+    """The entry that lists a record as a job without a delivery. With an invalid time, the job has failed."""
+    if (until_ms := not_before_ms(record)) == INVALID_TIME:
+        return Change(record.offset, record.offset, ARCHIVED, cause=REJECT)
     return Change(record.offset, record.offset, AVAILABLE, cause=0 if until_ms else READ_AHEAD, until_ms=until_ms)
 
 

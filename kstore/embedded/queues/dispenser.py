@@ -4,7 +4,7 @@ A delivery is in the file before a worker sees the job, so a job that kills its 
 """
 
 import logging
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from time import monotonic
 
@@ -20,6 +20,7 @@ from kstore.embedded.queues.counting import (
     not_before_ms,
     offsets_of,
     state_of,
+    time_error,
     undelivered,
 )
 from kstore.embedded.queues.damaged_jobs import damaged_range, is_damaged, name_remedies
@@ -58,6 +59,7 @@ _rarely = RateLimitedLogger(logger, seconds=3600)
 # A worker that always finds a job looks so often for workers that have ended.
 SWEEP_S = 0.1
 
+FAILURE_LINE = "%s: job failed, offset=%d, deliveries=%d, error=%r"
 EXPIRED = "the job was held for longer than lock_s"
 DROPPED = "the program dropped the job without accept(): use `with job:`"
 WORKER_ENDED = "the worker ended while it had the job"
@@ -87,7 +89,9 @@ class Dispenser:
         try:
             return self._deliver(now_ms) or (self._deliver(now_ms) if self._sweep(now_ms) else None)
         except OffsetOutOfRangeError as error:
-            raise self._lost_place(error) from None
+            if not self._skip_deleted_runs():
+                raise self._lost_place(error) from None
+        return self.take()
 
     def _deliver(self, now_ms: int) -> Delivery | None:
         deliveries, poison_jobs, least = self._file.deliveries, self._poison_jobs, 0
@@ -119,7 +123,7 @@ class Dispenser:
         file, deliveries = self._file, self._file.deliveries
         try:
             while (record := self._reader.next_record(deliveries.end_offset)) is not None:
-                if record.headers and not_before_ms(record) > now_ms:
+                if record.headers and not 0 <= not_before_ms(record) <= now_ms:
                     self._set_aside(record)
                     continue
                 lease, offset = file.worker.new_lease(), record.offset
@@ -136,7 +140,10 @@ class Dispenser:
         file, change = self._file, undelivered(record)
         file.deliveries.apply(change)
         file.store([last_record(record.offset, self._reader.checksum, file.known_recovery_id), change])
-        if 0 <= (retention_ms := self._source.retention_ms()) < change.until_ms - record.timestamp:
+        if change.state == ARCHIVED:
+            file.errors.add([record.offset], error := time_error(record), self._needs_error)
+            logger.warning(FAILURE_LINE, file.path, record.offset, 0, error)
+        elif 0 <= (retention_ms := self._source.retention_ms()) < change.until_ms - record.timestamp:
             line = "%s: retention may delete a delayed job before it is due, offset=%d retention_ms=%d"
             _rarely.log(self._file.path, logging.WARNING, line, self._file.path, record.offset, retention_ms)
 
@@ -202,8 +209,7 @@ class Dispenser:
         for change in changes:
             if change.state == ARCHIVED and change.cause == RELEASE:
                 for offset in offsets_of(change):
-                    line = "%s: job failed, offset=%d, deliveries=%d, error=%r"
-                    logger.warning(line, self._file.path, offset, change.count, error)
+                    logger.warning(FAILURE_LINE, self._file.path, offset, change.count, error)
 
     def _needs_error(self, offset: int) -> bool:
         return offset in self._file.failed or self._file.deliveries.status_of(offset) is not None
@@ -263,11 +269,6 @@ class Dispenser:
         status = self._file.deliveries.status_of(offset)
         return status is not None and status.state == ACQUIRED and not gone_owners(self._file.worker, {status.owner})
 
-    def has_started(self, offset: int) -> bool:
-        """True if the job has been delivered, or needs no delivery."""
-        status = self._file.deliveries.status_of(offset)
-        return not self._file.is_unfinished(offset) or (status is not None and status.count > 0)
-
     def _running(self) -> dict[int, Change]:
         return state_of(self._file, self._file.worker).running
 
@@ -295,6 +296,44 @@ class Dispenser:
             self._file.errors.add(offsets, None, self._needs_error)
         else:
             self._file.errors.forget(offsets, self._needs_error)
+
+    # --- the runs of recurring jobs ---
+
+    def started(self, offsets: Iterable[int]) -> set[int]:
+        """The jobs among these that have been delivered, or need no delivery."""
+        file, start_offset = self._file, self._source.bounds()[0]
+
+        def is_waiting(offset: int) -> bool:
+            status = file.deliveries.status_of(offset)
+            return offset >= start_offset and file.awaits(offset) and (status is None or status.count == 0)
+
+        return {offset for offset in offsets if not is_waiting(offset)}
+
+    def note_run(self, offset: int, series: int) -> None:
+        if offset not in self._file.runs:
+            self._file.store([self._file.run_entry(offset, series)])
+
+    def has_missed_run(self, series: int) -> bool:
+        """True unless the last run of the series, whose record is gone, was done or discarded."""
+        runs = self._file.runs
+        offset = max((each for each in runs if runs[each] in (series, ~series)), default=None)
+        return offset is not None and (runs[offset] == ~series or self._file.awaits(offset))
+
+    def _skip_deleted_runs(self) -> bool:
+        """True if the only jobs that were deleted are runs. Their series append them again, so they are no loss.
+
+        The note of each gets the complement of its series' number.
+        """
+        file, start_offset, running = self._file, self._source.bounds()[0], self._running()
+        listed = (each for each in file.changes_below(start_offset) if each.state != ARCHIVED)
+        unread = range(file.deliveries.end_offset, start_offset)[: len(file.runs) + 1]
+        deleted = {*unread, *(offset for change in listed for offset in offsets_of(change))} - running.keys()
+        if not deleted or not deleted <= file.runs.keys() or file.replaced_offset() is not None:
+            return False
+        for offset in sorted(deleted):
+            file.store([file.run_entry(offset, min(file.runs[offset], ~file.runs[offset]))])
+            file.skip(offset, offset + 1)
+        return True
 
     # --- a log that has lost records ---
 

@@ -2,7 +2,7 @@
 
 import logging
 import os
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from time import monotonic
 from types import TracebackType
@@ -235,7 +235,7 @@ class Queue(Closable):
             _rarely.log(self.path, logging.WARNING, "%s", error)
             return None
         if self._recurring.jobs:
-            self._recurring.schedule_due(self)
+            self._recurring.on_take(None if delivery is None else delivery[0], self)
         return None if delivery is None else Job(self, delivery)
 
     def __iter__(self) -> Iterator[Job]:
@@ -264,8 +264,14 @@ class Queue(Closable):
         self._open()
         self._recurring.add(name, period_ms, content, self)
 
-    def _has_started(self, offset: int) -> bool:
-        return self._run(self._dispenser.has_started, offset)
+    def _started(self, offsets: Iterable[int]) -> set[int]:
+        return self._run(self._dispenser.started, offsets)
+
+    def _note_run(self, offset: int, series: int) -> None:
+        self._run(self._dispenser.note_run, offset, series)
+
+    def _has_missed_run(self, series: int) -> bool:
+        return self._run(self._dispenser.has_missed_run, series)
 
     def stop(self) -> None:
         """Ends all loops over this queue object once their running jobs are finished. You can call it from any thread

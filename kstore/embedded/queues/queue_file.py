@@ -3,7 +3,7 @@
     header   kstore-queue 1 orders-0 40            262144  \\n [ CRC-32: 4 ]
              format         log      start offset  size
 
-The first entry also has `StoredQueue.protected_offset`, in fields that earlier releases ignore.
+The first entry also has `StoredQueue.protected_offset` and `tag`, in fields that earlier releases ignore.
 
 When the entries reach that size, a new file with a new snapshot replaces this one. A crash or damage leaves a prefix
 of the entries. So jobs may return, but none is skipped.
@@ -94,7 +94,8 @@ class QueueFile(Guard, StoredQueue):
 
     def skip(self, start_offset: int, end_offset: int) -> None:
         """Finishes offsets that have no readable records."""
-        self.store([last_record(self.record_offset, self.record_checksum, self.known_recovery_id)])
+        if self.replaced_offset() is None:  # Otherwise the new recovery id would hide that.
+            self.store([last_record(self.record_offset, self.record_checksum, self.known_recovery_id)])
         self.apply([Change(start_offset, end_offset - 1, ARCHIVED)])
 
     # --- loading and replacing ---

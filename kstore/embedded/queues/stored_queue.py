@@ -11,10 +11,21 @@ from zlib import crc32
 
 from kstore.embedded.reading.cursor_commit import checksum_of
 from kstore.embedded.reading.cursor_file import Place
-from kstore.embedded.reading.places import check_place, command_for, is_replaced, lost_offset_of, place_at, readable_at
+from kstore.embedded.reading.places import (
+    check_history,
+    check_place,
+    command_for,
+    is_replaced,
+    last_recovery_id,
+    log_tag,
+    lost_offset_of,
+    place_at,
+    readable_at,
+)
 from kstore.embedded.reading.source import Source
-from kstore.errors import QueueError
-from kstore.log.queues.change_file import ENTRY_SIZE, ChangeFile, encode_entries, last_record
+from kstore.errors import LogTruncatedError, QueueError
+from kstore.log.log_id import NO_TAG
+from kstore.log.queues.change_file import ENTRY_SIZE, ChangeFile, encode_entries, last_record, with_run
 from kstore.log.queues.deliveries import ACKNOWLEDGED, Change, Deliveries, merged
 from kstore.log.recoveries import NO_RECOVERY
 from kstore.log.storage.directory import LOG_SUFFIX, offset_of
@@ -25,8 +36,8 @@ from kstore.model import LONG_MAX
 READS = 10
 MAX_HEADER_BYTES = 512
 SMALLEST_BYTES = 256 * 1024
-# The last offset and the count of the first entry. With the count 1, that offset is `protected_offset`.
-FIRST_ENTRY = struct.Struct(">8xq16xi")
+# The last offset, the count and the cause of the first entry. With the count 1, they are `protected_offset` and `tag`.
+FIRST_ENTRY = struct.Struct(">8xq16xi4xi")
 
 
 class Snapshot(NamedTuple):
@@ -54,6 +65,8 @@ class StoredQueue(ChangeFile):
         # Compaction may have removed records below this offset before the queue was created or reset. Later ones are
         # lost jobs. It is LONG_MAX in the file of a release that did not protect jobs.
         self.protected_offset = LONG_MAX
+        # It tells the queue's log from one that replaces it.
+        self.tag = NO_TAG
 
     def parse(self, start: bytes, read_all: Callable[[], bytes]) -> bool:
         """Loads the state. False if it ends at a damaged entry. Raises QueueError for the `start` of another file."""
@@ -70,8 +83,9 @@ class StoredQueue(ChangeFile):
         self._header_size, self._needed_offset = header.end(), -1
         content = read_all()
         is_whole = self.begin(self._new_deliveries(int(header[3])), content, header.end(), int(header[4]))
-        offset, count = FIRST_ENTRY.unpack_from(content, header.end()) if self.position > header.end() else (0, 0)
-        self.protected_offset = offset if count == 1 else LONG_MAX
+        has_entry = self.position > header.end()
+        offset, count, tag = FIRST_ENTRY.unpack_from(content, header.end()) if has_entry else (0, 0, NO_TAG)
+        self.protected_offset, self.tag = (offset, tag) if count == 1 else (LONG_MAX, NO_TAG)
         return is_whole
 
     def command(self, verb: str, options: str) -> str:
@@ -100,13 +114,23 @@ class StoredQueue(ChangeFile):
             known = (each for each in reversed(self.earlier_places()) if readable_at(self._source, each.record_offset))
             place = next(known, place)._replace(offset=place.offset)
         check_place(self._source, place)
+        check_history(self._source, self.recovery_id, self.tag, place.offset)
+
+    def replaced_offset(self) -> int | None:
+        """The offset from which a truncation or a new log is known to have replaced the records that it has read."""
+        try:
+            check_history(self._source, self.recovery_id, self.tag, self.deliveries.end_offset)
+        except LogTruncatedError as error:
+            return error.offset
+        return None
 
     def last_known_offset(self) -> int:
         """The offset after the last record that is as the queue has read it, or the start of the log."""
+        replaced_offset = self.replaced_offset()
         for place in reversed(self.earlier_places()):
             record = readable_at(self._source, place.record_offset)
             if record is not None and checksum_of(record) == place.record_checksum:
-                return min(place.offset, self.deliveries.end_offset)
+                return min(place.offset, self.deliveries.end_offset if replaced_offset is None else replaced_offset)
         return self._source.bounds()[0]
 
     def is_unfinished(self, offset: int) -> bool:
@@ -140,11 +164,23 @@ class StoredQueue(ChangeFile):
         recovery_id = self.recovery_id if new_recovery_id is None else new_recovery_id
         first, *places = (last_record(at.record_offset, at.record_checksum, recovery_id) for at in (*earlier, place))
         protected = self._sealed_end() if is_reset or self.protected_offset == LONG_MAX else self.protected_offset
-        first = Change(first.first_offset, protected, first.state, 1, first.cause, first.owner, first.until_ms)
-        changes = [first, *places, *changes]
+        is_current = is_reset or recovery_id == last_recovery_id(self._source) != NO_RECOVERY
+        tag = log_tag(self._source) if is_current else self.tag
+        first = Change(first.first_offset, protected, first.state, 1, tag, first.owner, first.until_ms)
+        changes = [first, *places, *(() if is_reset else self._unfinished_runs()), *changes]
         size = max(SMALLEST_BYTES, MAX_HEADER_BYTES + 2 * ENTRY_SIZE * len(changes))
         line = b"%s 1 %s %d %d\n" % (QUEUE_MAGIC, self._log_name, start_offset, size)
         return Snapshot(line + crc32(line).to_bytes(4), encode_entries(changes, crc32(line)), size)
+
+    def run_entry(self, offset: int, series: int) -> Change:
+        return with_run(last_record(self.record_offset, self.record_checksum, self.recovery_id), offset, series)
+
+    def awaits(self, offset: int) -> bool:
+        """True for an unfinished job, even if its record was deleted."""
+        return offset >= self.deliveries.end_offset or self.deliveries.status_of(offset) is not None
+
+    def _unfinished_runs(self) -> list[Change]:
+        return [self.run_entry(offset, series) for offset, series in self.runs.items() if self.awaits(offset)]
 
     def _sealed_end(self) -> int:
         """The end of the records that a compaction may have reached, even if it is still running."""
@@ -188,7 +224,8 @@ class QueueCopy(StoredQueue):
 
     def cut_at(self, offset: int) -> None:
         """Forgets the jobs from `offset` on."""
-        self.take_in(self._snapshot(self.changes_below(offset), place_at(self._source, offset), NO_RECOVERY).padded)
+        place, recovery_id = place_at(self._source, offset), last_recovery_id(self._source)
+        self.take_in(self._snapshot(self.changes_below(offset), place, recovery_id).padded)
 
 
 def read_queue(path: str, source: Source, *, may_be_cut: bool = False) -> QueueCopy:

@@ -14,11 +14,13 @@ from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.missed_tombstones import MissedTombstones
 from kstore.embedded.reading.places import (
     awaits_recovery,
+    check_history,
     check_losses,
     check_place,
     command_for,
     is_replaced,
     last_recovery_id,
+    log_tag,
     lost_offset_of,
     marker_at,
     place_at,
@@ -29,6 +31,7 @@ from kstore.embedded.reading.places import (
 from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.source import Source
 from kstore.errors import CursorError, KstoreError, LogTruncatedError, NotCachedError, OffsetOutOfRangeError
+from kstore.log.log_id import NO_TAG
 from kstore.log.recoveries import NO_RECOVERY, losses_since
 from kstore.log.segment.gap_verdict import Gap, gap_warning, judge_stored_gap
 
@@ -40,6 +43,7 @@ def check_commit(source: Source, commit: Commit) -> Place:
     """Returns the `current_place`. Raises OffsetOutOfRangeError if the log does not continue there."""
     check_place(source, place := current_place(source, commit))
     check_losses(source, commit.recovery_id, place)
+    check_history(source, commit.recovery_id, commit.tag, place.offset)
     return place
 
 
@@ -72,8 +76,10 @@ class Cursor:
         self._progress: Callable[[], Progress | None] = lambda: None
         # The last recovery of the log that the next commit is known to follow. None before the first read or commit.
         self._recovery_id: int | None = None
-        # The last recovery that the reads of a read-only log have been checked against.
-        self._read_recovery_id = NO_RECOVERY
+        # The last recovery that the reads have been checked against, and the tag of the log that they have found.
+        self._read_recovery_id, self._tag = NO_RECOVERY, NO_TAG
+        # The number of this process's truncations before that check.
+        self._read_truncations = 0
         # True if the log may have been truncated since `_recovery_id`, or recovered by the writer of a read-only log.
         self._may_be_recovered = False
         self._truncations = source.truncation_count()
@@ -151,7 +157,7 @@ class Cursor:
             self._note_possible_recovery()
         if (recovery_id := self._recovery_id) is None or self._may_be_recovered:
             recovery_id = self._recovery_id_for(place, wait)
-        self._file.write(place, recovery_id, flush, wait)
+        self._file.write(place, recovery_id, self._tag, flush, wait)
         self._missed.on_commit(place.offset, wait)
 
     def _note_possible_recovery(self) -> None:
@@ -166,10 +172,15 @@ class Cursor:
             raise NotCachedError("the recoveries of the log may have to be read from the disk")
         self._may_be_recovered = False
         last_id = last_recovery_id(self._source, may_begin=True)
-        if self._recovery_id is not None and self._recovery_id != last_id:
+        if self._recovery_id is None:
+            self._read_recovery_id, self._tag = last_id, log_tag(self._source)
+        elif self._recovery_id != last_id:
             try:
                 check_place(self._source, place)
                 check_losses(self._source, self._recovery_id, place)
+                # The iterator may still hold records that a truncation has removed.
+                read_offset = place.offset if (progress := self._progress()) is None else progress.held_end_offset
+                check_history(self._source, self._read_recovery_id, self._tag, max(place.offset, read_offset))
             except OffsetOutOfRangeError:
                 self._may_be_recovered = True
                 return self._recovery_id
@@ -202,15 +213,20 @@ class Cursor:
         source, commit = self._source, self._committed()
         if source.survives_forks:
             source.bounds()  # The first use of a shared log in a forked child may recover it.
+        self._read_truncations = source.truncation_count()
         last_id = last_recovery_id(source, may_begin=True)
         place = commit.place if commit.recovery_id == last_id else current_place(source, commit)
         if commit.recovery_id != last_id and place is commit.place and place.offset <= source.bounds()[1]:
             check_commit(source, commit)
+        elif last_id == NO_RECOVERY:
+            check_history(source, commit.recovery_id, commit.tag, place.offset)
+        if self._tag == NO_TAG or self._tag != commit.tag or commit.recovery_id != last_id:
+            self._tag = log_tag(source)
         self._recovery_id, self._read_recovery_id, self._is_ahead = last_id, last_id, False
         if place is not commit.place:
             warn_of_power_cut(logger, "cursor", self.path, place.offset, commit.place.offset)
             with suppress(OSError):  # Without this write the next read finds the same place again.
-                self._file.write(place, last_id, False, True)
+                self._file.write(place, last_id, self._tag, False, True)
         elif source.may_be_kafkas and place.offset > (end_offset := source.bounds()[1]):
             if awaits_recovery(source, commit.recovery_id, place.offset):
                 line = "%s is ahead of %s, as after a power cut. It continues when a writer has opened the log"
@@ -225,11 +241,20 @@ class Cursor:
         if self._is_ahead and (self._resume().offset != offset or self._is_ahead):
             raise OffsetOutOfRangeError(f"the log was recovered, but not at offset {offset}, where this read had begun")
         self._note_possible_recovery()
-        if self._source.may_be_kafkas and (last_id := last_recovery_id(self._source)) != self._read_recovery_id:
-            place = self._started_at if self._record is None else place_after(self._record, offset)
-            check_losses(self._source, self._read_recovery_id, place)
-            self._read_recovery_id = last_id
+        if self._source.may_be_kafkas or self._truncations != self._read_truncations:
+            self._check_recoveries(offset, wait)
         self._missed.check(offset, wait)
+
+    def _check_recoveries(self, offset: int, wait: bool) -> None:
+        """Checks the lines that the log has got since the last read, before the reader passes their offsets."""
+        source, truncations = self._source, self._truncations
+        if not wait and not source.may_be_kafkas:
+            raise NotCachedError("the recoveries of the log may have to be read from the disk")
+        if (last_id := last_recovery_id(source)) != self._read_recovery_id:
+            place = self._started_at if self._record is None else place_after(self._record, offset)
+            check_losses(source, self._read_recovery_id, place)
+            check_history(source, self._read_recovery_id, self._tag, offset)
+        self._read_recovery_id, self._read_truncations = last_id, truncations
 
     def _on_gap(self, missing: range, wait: bool) -> None:
         """Raises CursorError unless something points to compaction. The log itself warns of such a gap."""

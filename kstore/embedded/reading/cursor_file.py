@@ -1,8 +1,9 @@
-"""The file of a cursor. It is two lines, whose length depends only on the partition:
+"""The file of a cursor. It is three lines, whose length depends only on the partition:
 
     kstore-cursor 1 orders-0 00000000000000000043 00000000000000000042 5d1c0a7e 9f00b3c1
     format          log      next offset          last record: offset, checksum  CRC-32 of the line
     [ mark: 60 bits | the same CRC-32: 32 bits ]
+    4c09e1d2                 the tag of the log (`log/log_id.py`), which releases up to 0.9 do not write
 
 The mark is the id of the log's last recovery (`log/recoveries.py`). Releases up to 0.4.0 accept only
 white space after the first line, so the second one has a space for each 0 and a tab for each 1. Their commits
@@ -22,12 +23,15 @@ from zlib import crc32
 from kstore._native.batches.record import Record
 from kstore.embedded.reading.cursor_commit import checksum_of, cursor_lines, overwrite, reserve_block
 from kstore.errors import CursorError, NotCachedError
+from kstore.errors.disk_full import raise_if_disk_full
+from kstore.log.log_id import NO_TAG
 from kstore.log.recoveries import NO_RECOVERY
 from kstore.log.storage.checkpoint_file import fsync_directory, replace_file
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.model import TopicPartition
 
-LINES = rb"(kstore-cursor 1 (\S+) (\d{20}) ([-\d]\d{19}) ([0-9a-f]{8})) ([0-9a-f]{8})(?:\n([ \t]{92}))?[\s\0]*"
+MARK_AND_TAG = rb"(?:\n([ \t]{92})(?:\n([0-9a-f]{8}))?)?[\s\0]*"
+LINES = rb"(kstore-cursor 1 (\S+) (\d{20}) ([-\d]\d{19}) ([0-9a-f]{8})) ([0-9a-f]{8})" + MARK_AND_TAG
 BITS = bytes.maketrans(b" \t", b"01")
 MAX_BYTES = 512
 
@@ -59,6 +63,7 @@ def place_after(record: Record | None, offset: int) -> Place:
 class Commit(NamedTuple):
     place: Place
     recovery_id: int = NO_RECOVERY
+    tag: int = NO_TAG
 
 
 def parse_commit(content: bytes, path: str, name: str) -> Commit | None:
@@ -71,9 +76,8 @@ def parse_commit(content: bytes, path: str, name: str) -> Commit | None:
     if line[2] != name.encode():
         raise CursorError(f"{path} is a cursor of {line[2].decode()}, not of {name}: choose another file")
     mark, crc = divmod(int((line[7] or b" ").translate(BITS), 2), 2**32)
-    if crc != int(line[6], 16):
-        mark = NO_RECOVERY
-    return Commit(Place(int(line[3]), int(line[4]), int(line[5], 16)), mark)
+    place = Place(int(line[3]), int(line[4]), int(line[5], 16))
+    return Commit(place, mark, int(line[8] or b"0", 16)) if crc == int(line[6], 16) else Commit(place)
 
 
 class CursorFile:
@@ -87,7 +91,7 @@ class CursorFile:
         self._check_log = check_log
         self._name = str(topic_partition)
         # The last commit that was seen, and its meaning. A file that still has it needs no other check.
-        self._known: tuple[bytes, Place, int] | None = None
+        self._known: tuple[bytes, Place, int, int] | None = None
 
     def read(self) -> Commit | None:
         """None if the file is missing or has no commit. Raises CursorError, OSError."""
@@ -112,17 +116,21 @@ class CursorFile:
                 self._check_log()
                 reserve_block(self._path)
 
-    def write(self, place: Place, recovery_id: int, flush: bool, wait: bool) -> None:
+    def write(self, place: Place, recovery_id: int, tag: int, flush: bool, wait: bool) -> None:
         """Raises CursorError instead of overwriting another file, OSError, and without `wait` NotCachedError."""
         offset, record_offset, record_checksum = place
-        content = cursor_lines(self._name, offset, record_offset, record_checksum, recovery_id)
-        if self._known is None or not overwrite(self._path, self._known[0], content, flush, wait):
-            if not wait:
-                raise NotCachedError(f"{self._path} has to be checked or created")
-            self._check_log()
-            if self.read() is None or not overwrite(self._path, None, content, flush, wait):
-                self._write_first(content)
-        self._known = content, place, recovery_id
+        content = cursor_lines(self._name, offset, record_offset, record_checksum, recovery_id) + b"%08x\n" % tag
+        try:
+            if self._known is None or not overwrite(self._path, self._known[0], content, flush, wait):
+                if not wait:
+                    raise NotCachedError(f"{self._path} has to be checked or created")
+                self._check_log()
+                if self.read() is None or not overwrite(self._path, None, content, flush, wait):
+                    self._write_first(content)
+        except OSError as error:
+            raise_if_disk_full(error, self._path)
+            raise
+        self._known = content, place, recovery_id, tag
 
     def _write_first(self, content: bytes) -> None:
         path = os.path.abspath(self._path)

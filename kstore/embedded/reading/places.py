@@ -2,7 +2,8 @@
 
 Both follow one rule after a power cut. A reader stores the id of the log's last recovery with its place. If later
 recoveries have removed only unflushed records that it had read, it continues where the first new record is
-(`lost_offset_of`). Any other loss is an error.
+(`lost_offset_of`). Any other loss is an error. The checksum of the last record shows most of them. `check_history`
+finds the others, in which the same record was appended again, or the log no longer has it.
 """
 
 import logging
@@ -17,9 +18,10 @@ from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.reading.source import Source
 from kstore.embedded.reading.truncation_watch import truncated
-from kstore.errors import CorruptRecordError, KstoreError, OffsetOutOfRangeError
+from kstore.errors import CorruptRecordError, KstoreError, LogTruncatedError, OffsetOutOfRangeError
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE
-from kstore.log.recoveries import NO_RECOVERY, begin_recoveries, losses_since, lost_offset
+from kstore.log.log_id import NO_TAG, read_log_tag
+from kstore.log.recoveries import NO_RECOVERY, Kind, begin_recoveries, lines_since, losses_since, lost_offset
 from kstore.log.storage.directory import shell_word
 
 
@@ -114,6 +116,27 @@ def check_losses(source: Source, recovery_id: int, place: Place) -> None:
     if losses and place.record_offset >= source.bounds()[0] and readable_at(source, place.record_offset) is None:
         offset = max(source.bounds()[0], min(each.end_offset for each in losses))
         raise truncated(source.topic_partition, place.offset, offset)
+
+
+def log_tag(source: Source) -> int:
+    """The number by which a reader recognizes its log, or NO_TAG."""
+    with suppress(OSError):
+        return read_log_tag(source.path)
+    return NO_TAG
+
+
+def check_history(source: Source, recovery_id: int, tag: int, offset: int) -> None:
+    """Raises LogTruncatedError if the log was replaced, or truncated below `offset`, since a reader has stored the
+    recovery and the tag."""
+    lines = source.recoveries()
+    if (later := lines_since(lines, recovery_id)) is None:
+        if tag != NO_TAG and log_tag(source) not in (tag, NO_TAG):
+            start_offset = source.bounds()[0]
+            raise LogTruncatedError(f"{source.path} was replaced by another log", offset=start_offset)
+        # The list was begun or shortened later. A reader of an early release knows no line at all.
+        later = () if recovery_id == NO_RECOVERY and tag == NO_TAG else lines
+    if ends := [each.end_offset for each in later if each.kind == Kind.TRUNCATION and each.end_offset < offset]:
+        raise truncated(source.topic_partition, offset, max(source.bounds()[0], min(ends)))
 
 
 def awaits_recovery(source: Source, recovery_id: int, end_offset: int) -> bool:

@@ -95,6 +95,11 @@ class Progress:
         piece = self._piece
         return piece is not None and piece.has_record_at(offset)
 
+    @property
+    def held_end_offset(self) -> int:
+        """No record that this object has read lies at this offset or behind it."""
+        return self._offset if self._piece is None else self._visible.end_offset
+
     def next_piece(self, wait: bool = True) -> Piece | None:
         """The piece after the batches that were taken from the last one. None if no more records are visible now.
 

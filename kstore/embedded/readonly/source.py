@@ -3,7 +3,7 @@
 It writes nothing. Each operation lists the files first, and is repeated if their names have changed at its
 end. So segments may be created, deleted and compacted during a read. A compacted segment whose old files are already
 renamed is read as `.swap`. A broker's records above the high watermark are read, too, because the files do not show
-it. Those of a durable writer of the library are read only after their flush.
+it. Those of a durable writer are read only after their flush.
 """
 
 import logging
@@ -43,6 +43,7 @@ from kstore.log.file_table import (
     PARTITION_METADATA,
     SHARED_FILE,
 )
+from kstore.log.journal.presence import has_journal
 from kstore.log.journal.readers import unreplayed_partition
 from kstore.log.recoveries import losses_since, read_flushed_offset
 from kstore.log.segment.end_verdict import EndState
@@ -58,7 +59,7 @@ from kstore.log.storage.directory import (
     offset_of,
     partition_dir_name,
 )
-from kstore.log.stored_end import loss_of_all_segments
+from kstore.log.stored_end import loss_of_all_segments, sync_tail
 from kstore.model import LONG_MAX, TopicPartition
 
 # Number of times that an operation is tried if the names of the files change meanwhile.
@@ -181,10 +182,19 @@ class FileSource(PolledSource):
         """The end of the records that no durable writer has left unflushed. The files end at `end_offset`."""
         if (first_offset := first_unflushed_offset(self._path)) < end_offset:
             return max(first_offset, self._noted_flush())
+        if has_journal(self._root):
+            return self._flush_for_broker(end_offset)
         is_due = first_offset == LONG_MAX and time.monotonic() >= self._flushed_end.trusted_until
         if is_due and self._noted_flush() < end_offset and self.recoveries():
             self._flush_if_abandoned()
         return end_offset
+
+    def _flush_for_broker(self, end_offset: int) -> int:
+        """The files do not show which records the broker's journal has, so this reader flushes them itself."""
+        try:
+            return sync_tail(self._path, end_offset, self._flushed_end.offset)
+        except OSError as error:
+            raise KafkaStorageError(f"the new records of {self._path} cannot be flushed: {error}") from error
 
     def _noted_flush(self) -> int:
         try:

@@ -47,6 +47,7 @@ from kstore.errors import (
     OffsetOutOfRangeError,
     UnsupportedForMessageFormatError,
 )
+from kstore.errors.disk_full import reporting_full_disk
 from kstore.log.cleaner import deleted_head
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
@@ -114,7 +115,8 @@ class SharedHost(Appender):
     def join(self) -> SharedPage:
         self.check()
         if self._page is None:
-            self._repeat(self._try_to_join)
+            with reporting_full_disk(self.root):
+                self._repeat(self._try_to_join)
         return self.page
 
     def _try_to_join(self) -> bool:

@@ -15,6 +15,8 @@ cdef class ChangeFile(Monitor):
     cdef readonly Deliveries deliveries
     # Offset -> the Change that has archived the record as rejected, or after its last delivery.
     cdef readonly dict failed
+    # The offset of a run of a recurring job -> the number of its series.
+    cdef readonly dict runs
     # The last record that was read from the log, or -1. It shows a later truncation.
     cdef readonly int64_t record_offset
     cdef readonly uint32_t record_checksum

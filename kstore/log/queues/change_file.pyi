@@ -9,12 +9,14 @@ from kstore.log.queues.deliveries import Change, Deliveries
 ENTRY_SIZE: int
 
 def last_record(offset: int, checksum: int, recovery_id: int) -> Change: ...
+def with_run(last: Change, offset: int, series: int) -> Change: ...
 def encode_entries(changes: list[Change], crc: int) -> bytes: ...
 
 class ChangeFile(Monitor):
     path: str
     deliveries: Deliveries
     failed: dict[int, Change]
+    runs: dict[int, int]
     record_offset: int
     record_checksum: int
     recovery_id: int

@@ -3,7 +3,8 @@
     entry   [ first offset: 8 | last offset: 8 | owner: 8 | until: 8 | count: 4 | state: 4 | cause: 4 | CRC32C: 4 ]
 
 An entry is a Change. With the state LAST_RECORD it has the offset of a record instead, its checksum as the owner, and
-in `until` the id of the log's last recovery (`log/recoveries.py`), or 0.
+in `until` the id of the log's last recovery (`log/recoveries.py`), or 0. With the count RUN, its last offset is a run
+of the recurring job whose number is in `cause`. Earlier releases ignore these fields.
 Each CRC continues the one before, so an entry counts only behind the entries that its writer has seen. Zeros follow
 the last entry, so that an fsync changes no size.
 
@@ -34,6 +35,8 @@ from kstore.log.queues.deliveries cimport ARCHIVED, GAP, Change, Deliveries, Sta
 
 import os
 
+from kstore.errors.disk_full import raise_if_disk_full
+
 cpdef enum:
     ENTRY_SIZE = 48
 
@@ -41,12 +44,20 @@ cdef enum:
     CRC_SIZE = 4
     CRC_POSITION = ENTRY_SIZE - CRC_SIZE
     LAST_RECORD = -1
+    RUN = 2
     READ_SIZE = CRC_SIZE + 16 * ENTRY_SIZE
 
 
 def last_record(int64_t offset, uint32_t checksum, int64_t recovery_id):
     """The entry that sets `record_offset`, `record_checksum` and `recovery_id`."""
     return new_change(offset, offset, Status(LAST_RECORD, 0, 0, checksum, recovery_id))
+
+
+def with_run(Change last not None, int64_t offset, int32_t series):
+    """Makes an entry of `last_record` also add to `runs`."""
+    cdef Status status = last.status
+    status.count, status.cause = RUN, series
+    return new_change(last.first_offset, offset, status)
 
 
 cpdef bytes encode_entries(list changes, uint32_t crc):
@@ -105,8 +116,9 @@ cdef class ChangeFile(Monitor):
                 self.refuse()
             self.lock_and_update()
             return function(*arguments)
-        except BaseException:
+        except BaseException as error:
             self.deliveries = None
+            raise_if_disk_full(error, self.path)
             raise
         finally:
             if self.handle is not None:
@@ -171,7 +183,7 @@ cdef class ChangeFile(Monitor):
         cdef const uint8_t *data = content
         if not CRC_SIZE <= header_size <= len(content):
             raise ValueError(f"{len(content)} bytes are too few for a header of {header_size} bytes")
-        self.deliveries, self.failed, self.limit = deliveries, {}, limit
+        self.deliveries, self.failed, self.runs, self.limit = deliveries, {}, {}, limit
         self.record_offset, self.record_checksum, self.recovery_id = -1, 0, 0
         self.position, self.crc = header_size, <uint32_t>ks_load32(data + header_size - CRC_SIZE)
         self.replay(data + header_size, len(content) - header_size)
@@ -213,6 +225,8 @@ cdef class ChangeFile(Monitor):
         if change.status.state == LAST_RECORD:
             self.record_offset, self.record_checksum = change.first_offset, <uint32_t>change.status.owner
             self.recovery_id = change.status.until_ms
+            if change.status.count == RUN:
+                self.runs[change.last_offset] = change.status.cause
         elif change.status.state == ARCHIVED and change.status.cause != GAP:
             for offset in range(change.first_offset, change.last_offset + 1):
                 self.failed[offset] = new_change(offset, offset, change.status)

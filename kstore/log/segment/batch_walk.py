@@ -141,13 +141,13 @@ def read_old_message(records: Readable, position: int, offset: int, size: int, m
     if size > LARGE_BATCH:
         return OldMessage(offset, size, magic, False)
     data = records.read(position, size)
-    (crc,) = CRC.unpack_from(data, LOG_OVERHEAD)
-    return OldMessage(offset, size, magic, zlib.crc32(data[MESSAGE_CRC_END:]) == crc)
+    is_valid = CRC.pack(zlib.crc32(data[MESSAGE_CRC_END:])) == data[LOG_OVERHEAD:MESSAGE_CRC_END]
+    return OldMessage(offset, size, magic, is_valid)
 
 
 def is_large_batch(records: Readable, position: int, size: int) -> bool:
-    """True if the CRC of the batch matches. Reads it in chunks."""
-    (expected,) = CRC.unpack(records.read(position + CRC_POSITION, CRC.size))
+    """True if the CRC of the batch matches. Reads it in chunks. A writer may cut a failed append off meanwhile."""
+    expected = records.read(position + CRC_POSITION, CRC.size)
     crc: int = 0
     at, end = position + CRC_END, position + size
     while at < end:
@@ -156,7 +156,7 @@ def is_large_batch(records: Readable, position: int, size: int) -> bool:
             return False
         crc = crc32c(chunk, crc)
         at += len(chunk)
-    return bool(crc == expected)
+    return CRC.pack(crc) == expected
 
 
 def is_zero(records: Readable, position: int) -> bool:

@@ -140,3 +140,62 @@ def test_every_refuses_what_cannot_work(tmp_path):
         ]:
             with pytest.raises(ValueError, match=words):
                 queue.every("report", period)
+
+
+def test_series_that_begins_again_within_its_period_skips_no_run(log):
+    with start_worker(log) as queue:
+        [run] = queue.delayed()
+        queue.discard(run)
+    assert [each.not_before_ms for each in start_worker(log).delayed()] == [run.not_before_ms]
+
+
+def test_due_series_do_not_read_the_log_for_each_job_of_a_backlog(log, monkeypatch):
+    log.extend([b"job"] * 200)
+    queue = start_worker(log)
+    log._source.clock().advance(hours=1)
+    with monkeypatch.context() as patch:
+        patch.setattr(Table, "latest", lambda *_: pytest.fail("the run is known"))
+        for _ in range(200):
+            queue.take().accept()
+    assert (drain(queue), queue.counts().delayed) == ([200], 1)
+
+
+def pause_beyond_retention(log):
+    log._source.clock().advance(days=30)
+    log.delete_before(log.end_offset)
+
+
+@pytest.mark.parametrize("has_read_runs", [False, True])
+@pytest.mark.parametrize("restart", ["none", "every first", "take first"])
+def test_runs_that_retention_has_deleted_run_once_after_the_pause(log, has_read_runs, restart):
+    def start():
+        queue = start_worker(log)
+        queue.every("backup", 2 * HOUR)
+        return queue
+
+    queue = start()
+    if has_read_runs:
+        drain(queue)
+    queue._file.run(queue._file.compact)
+    pause_beyond_retention(log)
+    if restart == "take first":
+        assert drain(log.queue("jobs")) == []
+    queue = queue if restart == "none" else start()
+    done = drain(queue) + drain(queue)
+    assert (sorted(log[offset].value for offset in done), queue.counts().delayed) == ([b"backup", b"report"], 2)
+
+
+def test_deleted_job_among_runs_is_still_an_error(log):
+    start_worker(log).close()
+    log.append("invoice")
+    pause_beyond_retention(log)
+    with pytest.raises(kstore.QueueError, match="were deleted"):
+        start_worker(log).take(timeout_s=0)
+
+
+def test_discarded_run_does_not_return_when_its_record_is_deleted(log):
+    queue = start_worker(log)
+    queue.discard(*queue.delayed())
+    log.delete_finished("jobs")
+    log._source.clock().advance(hours=1)
+    assert (drain(queue), drain(queue), queue.counts().delayed) == ([], [], 1)

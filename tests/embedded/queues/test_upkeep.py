@@ -38,7 +38,7 @@ def test_delayed_jobs_wait_for_their_time_and_stop_no_other(log):
     with log.batch() as batch:
         for _ in range(9):
             batch.append("soon", not_before=NOW + 1000)
-    log.append("now", headers={"kstore.not_before": "no time"})
+    log.append("now", headers={"kstore.not_before": str(NOW)})
     with log.queue("jobs", max_unfinished=2) as queue:
         assert drain(queue) == [10]
     queue = log.queue("jobs", max_unfinished=2)
@@ -48,6 +48,19 @@ def test_delayed_jobs_wait_for_their_time_and_stop_no_other(log):
     assert queue.take().delivery_count == 1
     with pytest.raises(ValueError, match="milliseconds"):
         log.append("in seconds", not_before=NOW // 1000)
+
+
+@pytest.mark.parametrize("time", [f"{NOW + 5000}.4", "2030-01-01T00:00Z", "", None, "-1", f" {NOW}", str(NOW // 1000)])
+def test_job_with_an_invalid_time_fails_and_runs_only_if_it_is_put_back(log, time):
+    log.append("invalid", headers=[("kstore.not_before", time)])
+    log.append("next")
+    queue = log.queue("jobs")
+    assert drain(queue) == [1]
+    [job] = queue.failed()
+    assert (job.offset, job.delivery_count) == (0, 0)
+    assert job.error.endswith(f"whole milliseconds since 1970, not {None if time is None else time.encode()!r}")
+    queue.put_back(job)
+    assert drain(queue) == [0]
 
 
 def test_delayed_job_is_discarded_also_before_a_worker_has_read_it(log):

@@ -136,11 +136,11 @@ def test_cursor_continues_after_records_that_were_given_up(tmp_path):
 
 
 def test_compaction_of_the_last_read_record_is_no_error(tmp_path):
-    with open_log(tmp_path / "before") as log:
-        log.append("0", key="0")
-        commit_after(log.cursor(path=tmp_path / "place"), 1)
-    with compacted_log(tmp_path / "after") as log:
-        assert offsets(log.cursor(path=tmp_path / "place")) == offsets(log)
+    with open_log(tmp_path) as log:
+        log.append("first", key="0")
+        commit_after(log.cursor("mailer"), 1)
+    with compacted_log(tmp_path) as log:
+        assert offsets(log.cursor("mailer")) == offsets(log)
 
 
 def test_commit_at_the_end_passes_transaction_markers(writer):
