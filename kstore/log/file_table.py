@@ -50,6 +50,7 @@ TRUNCATION_MARK = ".kstore_truncated"
 REINDEX_FILE = ".kstore_reindex"
 RECOVERIES_FILE = ".kstore_recoveries"
 LOG_ID_FILE = ".kstore_id"
+SENDER_FILE = ".kstore_sender"
 
 # File managers leave these in the folders that they show. macOS also stores the attributes of NAME in `._NAME`.
 DESKTOP_FILES = (".DS_Store", ".directory", "Thumbs.db", "desktop.ini")
@@ -258,8 +259,14 @@ FILES = {
         ),
         KnownFile(
             LOG_ID_FILE,
-            "in a single log, the id by which [a forwarder](../growing.md#from-a-gateway-to-a-centre) recognizes it",
-            "the forwarder may take the log for a new one, and ask for a reset",
+            "in a single log, the id by which a backup, a queue or a cursor recognizes it",
+            "they may take the log for a new one, and ask for a new prefix or a reset",
+            is_copied=True,
+        ),
+        KnownFile(
+            SENDER_FILE,
+            "the id under which the log is [forwarded](../growing.md#from-a-gateway-to-a-centre)",
+            "the forwarder asks for a reset",
             is_copied=True,
         ),
         KnownFile(".kstore_settled", "empty; release 0.3.0 wrote it for compacted replicas", "no effect"),

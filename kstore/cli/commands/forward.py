@@ -9,6 +9,7 @@ from kstore.cli.clients.options import DEFAULT_FAILOVER_TIMEOUT, add_connection
 from kstore.cli.terminal.arguments import Commands, add_command, integer
 from kstore.cli.terminal.errors import CommandError, UsageError, reporting
 from kstore.cli.terminal.output import count_text
+from kstore.common.units import duration_ms_of
 from kstore.errors import ConfigError
 
 EXAMPLES = """
@@ -32,8 +33,15 @@ def add_commands(commands: Commands) -> None:
     )
     parser.add_argument("path", metavar="DIR", help="a log, or a partition of a store or of a standalone broker")
     parser.add_argument("topic", metavar="TOPIC", help="the topic at the destination")
-    parser.add_argument("--name", help="the forwarder's name at the destination (default: the id of the log)")
+    parser.add_argument("--name", help="the forwarder's name at the destination (default: an id of the log)")
     parser.add_argument("--cursor", metavar="NAME", help="its cursor in the log (default: forward-TOPIC)")
+    parser.add_argument(
+        "--every",
+        type=interval_s,
+        default=5,
+        metavar="TIME",
+        help="send new records at this interval; a longer one needs fewer bytes for each record (default: 5s)",
+    )
     ends = parser.add_mutually_exclusive_group()
     ends.add_argument("-e", "--exit-at-end", action="store_true", help="exit when the present records have arrived")
     ends.add_argument(
@@ -44,6 +52,12 @@ def add_commands(commands: Commands) -> None:
     )
     timeout_help = "fail if nothing has succeeded for so many seconds (default: never while following, otherwise 60)"
     add_connection(parser, uses_librdkafka=True, timeout=None, timeout_help=timeout_help)
+
+
+def interval_s(text: str) -> float:
+    if (duration_ms := duration_ms_of(text)) is None:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a duration such as 500ms, 5s or 10m")
+    return duration_ms / 1000
 
 
 def run(options: argparse.Namespace) -> int:
@@ -63,6 +77,7 @@ def run(options: argparse.Namespace) -> int:
                 cursor=options.cursor,
                 config=connection.own_options(),
                 exit_at_end=options.exit_at_end,
+                every_s=options.every,
                 timeout_s=options.timeout or (None if follows else DEFAULT_FAILOVER_TIMEOUT),
                 reset_to=options.reset_to,
             )

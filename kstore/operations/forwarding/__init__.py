@@ -1,4 +1,4 @@
 """Sends a log to a topic of a broker, each record exactly once.
 
-In dependency order: position, origin, clients, destination, pace, forwarder, forward.
+In dependency order: position, sender, origin, clients, destination, pace, forwarder, forward.
 """

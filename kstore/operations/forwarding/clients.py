@@ -1,7 +1,7 @@
 """The clients of librdkafka for one attempt to reach a destination, and the meaning of their errors."""
 
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, wait
 from time import monotonic
 from typing import Any
@@ -31,6 +31,7 @@ OWN_KEYS = (
     "isolation.level",
     "on_delivery",
     "request.required.acks",
+    "throttle_cb",
     "transactional.id",
 )
 LOGIN_ERRORS = ("_AUTHENTICATION", "_SSL")
@@ -72,9 +73,12 @@ def client_config(bootstrap_servers: str, config: ClientConfig) -> ClientConfig:
 class Clients:
     """Its methods raise AttemptFailedError, StoppedError, ForwardError and ConfigError."""
 
-    def __init__(self, config: ClientConfig, stop: threading.Event, on_delay: Callable[[str], None]) -> None:
-        """`on_delay` gets the reason while a call waits for a connection."""
+    def __init__(
+        self, config: ClientConfig, brokers: Sequence[str], stop: threading.Event, on_delay: Callable[[str], None]
+    ) -> None:
+        """`brokers` are further addresses. `on_delay` gets the reason while a call waits for a connection."""
         self._config = config
+        self._addresses = ",".join(dict.fromkeys([*config["bootstrap.servers"].split(","), *brokers]))
         self._stop = stop
         # The callback must not refer to this object, or its clients would run until the garbage collector finds them.
         self._errors: dict[str, str] = {}
@@ -130,7 +134,7 @@ class Clients:
             "metadata.recovery.strategy": "none",
         }
         try:
-            return kind({**common, **config, **self._config})
+            return kind({**common, **config, **self._config, "bootstrap.servers": self._addresses})
         except KafkaException as error:
             raise ConfigError(error.args[0].str()) from None
 

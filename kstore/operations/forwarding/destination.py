@@ -5,13 +5,24 @@ to read the positions of all others over its slow link, and to wait for their tr
 """
 
 import logging
+import math
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
+from time import monotonic
 from typing import NamedTuple
 from zlib import crc32
 
-from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicCollection, TopicPartition
-from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic, TopicMetadata
+from confluent_kafka import (
+    Consumer,
+    KafkaError,
+    KafkaException,
+    Message,
+    Producer,
+    ThrottleEvent,
+    TopicCollection,
+    TopicPartition,
+)
+from confluent_kafka.admin import AdminClient, BrokerMetadata, ConfigResource, NewTopic, TopicMetadata
 
 from kstore._native.batches.record import Record
 from kstore.common.rate_limited_logger import RateLimitedLogger
@@ -32,6 +43,8 @@ POSITION_SETTINGS = {
 # The position is searched among so many offsets at the end of its topic, and then among so many times more.
 FIRST_SEARCH = 8
 LANDMARKS_S = 20
+# A transaction is given up if a quota delays one of its requests beyond this time, because it holds up the readers.
+LONGEST_THROTTLED_S = 11
 MAX_BATCH_BYTES = 1_000_000
 # A batch can grow if the broker compresses it again.
 BATCH_SHARE = 0.9
@@ -55,10 +68,8 @@ class RefusedError(Exception):
     """The destination does not take one of the records, and the transaction is not committed."""
 
 
-class ExpiredError(RefusedError):
-    def __init__(self, message: str, oldest_kept_ms: int) -> None:
-        super().__init__(message)
-        self.oldest_kept_ms = oldest_kept_ms
+class ThrottledError(Exception):
+    """A quota would keep the transaction open for too long, so it is not committed."""
 
 
 class LossError(Exception):
@@ -86,15 +97,26 @@ class Destination:
         self._producer: Producer | None = None
         self._is_in_transaction = False
         self.cluster_id: str | None = None
+        self.brokers: list[str] = []
         # Its callbacks fill these with the last acknowledged record by topic and partition, and with the errors.
         self._delivered: dict[tuple[str | None, int | None], Message] = {}
         self._failures: list[KafkaError] = []
+        # The time until which each broker takes no further records, because of a quota.
+        self._throttles: dict[int, float] = {}
+
+    @property
+    def throttled_until_s(self) -> float:
+        return max(self._throttles.values(), default=0.0)
 
     def open(self, transaction_timeout_s: float) -> None:
         """Ends the transaction that an earlier producer has left open, and fences that producer."""
         self.timeout_s = transaction_timeout_s
         self._rules = self._prepare_topics()
-        delivered, failures = self._delivered, self._failures
+        delivered, failures, throttles = self._delivered, self._failures, self._throttles
+
+        def on_throttle(event: ThrottleEvent) -> None:
+            if event.throttle_time > 0:
+                throttles[event.broker_id] = monotonic() + event.throttle_time
 
         def on_delivery(error: KafkaError | None, message: Message) -> None:
             if error is None:
@@ -108,6 +130,7 @@ class Destination:
             "transaction.timeout.ms": round(1000 * transaction_timeout_s),
             "batch.size": self._rules.batch_bytes,
             "on_delivery": on_delivery,
+            "throttle_cb": on_throttle,
         }
         producer = self._producer = self._clients.producer(config)
         self._clients.wait(producer, producer.init_transactions)
@@ -168,6 +191,7 @@ class Destination:
         for _ in range(5):
             cluster = self._clients.ask(admin.list_topics, self._topic)
             self.cluster_id, topic = cluster.cluster_id, cluster.topics[self._topic]
+            self.brokers = [_address_of(each) for each in cluster.brokers.values()]
             if topic.error is None and topic.partitions:
                 return topic
             self._clients.pause()
@@ -189,22 +213,25 @@ class Destination:
     # --- the position ---
 
     def read_position(self) -> Position | None:
-        """None before the first transaction. Raises LossError."""
+        """None before the first transaction."""
         with (
             closing(self._clients.consumer("read_uncommitted")) as everything,
             closing(self._clients.consumer("read_committed")) as committed,
         ):
-            offsets = self._offsets_of(everything, self._position_topic, 0)
-            if (content := self._last_committed(committed, offsets)) is None:
-                return None
-            try:
-                position = parse_position(content)
-            except ValueError as error:
-                raise ForwardError(f"the last record of {self._position_topic} is not a position: {error}") from None
-            if position.landmarks and position.topic_id not in ("", self._rules.topic_id):
+            content = self._last_committed(committed, self._offsets_of(everything, self._position_topic, 0))
+        try:
+            return None if content is None else parse_position(content)
+        except ValueError as error:
+            raise ForwardError(f"the last record of {self._position_topic} is not a position: {error}") from None
+
+    def check_losses(self, position: Position | None) -> None:
+        """Raises LossError."""
+        if position is not None and position.landmarks:
+            if position.topic_id not in ("", self._rules.topic_id):
                 raise LossError(f"{self._topic} was deleted and created again")
-            self._check_landmarks(everything, position.landmarks)
-            return position
+            with closing(self._clients.consumer("read_uncommitted")) as consumer:
+                self._check_landmarks(consumer, position.landmarks)
+        self._clients.forget_errors()  # The consumers may have tried a dead broker, and the producer has sent nothing.
 
     def _offsets_of(self, consumer: Consumer, topic: str, partition: int) -> range:
         return range(*self._clients.ask(consumer.get_watermark_offsets, TopicPartition(topic, partition)))
@@ -266,8 +293,14 @@ class Destination:
 
     # --- transactions ---
 
-    def send(self, portion: Portion, position: Position) -> Position:
-        """Commits the records with the position after them, which it returns. Raises RefusedError, LossError."""
+    def send(self, portion: Portion, position: Position, *, is_throttled: bool = False) -> Position:
+        """Commits the records with the position after them, which it returns.
+
+        A quota delays the request after the records, but not the commit. So if the forwarder `is_throttled`, the
+        position goes first, and only the next one has the new landmarks.
+
+        Raises RefusedError, LossError, ThrottledError.
+        """
         producer = self._producer
         assert producer is not None
         self._delivered.clear()
@@ -279,14 +312,19 @@ class Destination:
         try:
             producer.begin_transaction()
             self._is_in_transaction = True
+            if is_throttled:
+                self._write_position(producer, position.moved(portion.place, ()))
+            is_smallest = len(portion.records) <= is_throttled
+            limit_s = math.inf if is_smallest else monotonic() + LONGEST_THROTTLED_S
             self._produce(producer, portion.records, position.keyless_partition)
-            self._flush(producer)
+            self._flush(producer, limit_s)
             position = position.moved(portion.place, self._landmarks_after(position))
-            producer.produce(self._position_topic, position.encode(), POSITION_KEY, 0)
-            self._flush(producer)
+            if not is_throttled:
+                self._check_throttle(limit_s)
+                self._write_position(producer, position)
         except KafkaException as error:
             raise self._explained(error.args[0]) from None
-        self._check_age(portion.records, now_ms=self._delivered[self._position_topic, 0].timestamp()[1])
+        self._warn_of_age(portion.records, now_ms=self._delivered[self._position_topic, 0].timestamp()[1])
         self._clients.wait(producer, producer.commit_transaction)
         self._is_in_transaction = False
         return position
@@ -303,9 +341,18 @@ class Destination:
                 raise RefusedError("librdkafka cannot send a header whose name contains a NUL")
             produce(topic, record.value, key, keyless if key is None else -1, None, None, timestamp, list(headers))
 
-    def _flush(self, producer: Producer) -> None:
+    def _write_position(self, producer: Producer, position: Position) -> None:
+        producer.produce(self._position_topic, position.encode(), POSITION_KEY, 0)
+        self._flush(producer)
+
+    def _check_throttle(self, limit_s: float) -> None:
+        if self.throttled_until_s > limit_s:
+            raise ThrottledError
+
+    def _flush(self, producer: Producer, throttle_limit_s: float = math.inf) -> None:
         while producer.flush(STEP_S) and not self._failures:
             self._clients.check()
+            self._check_throttle(throttle_limit_s)
         if self._failures:
             # After the first error the client drops all other records, with errors of its own.
             raise self._explained(min(self._failures, key=lambda error: error.name().startswith("_")))
@@ -321,8 +368,8 @@ class Destination:
         """The client knows no offset for some records that it had to send twice."""
         found = [
             Landmark(partition or 0, offset, checksum_of(message.key(), message.value()))
-            for (_, partition), message in self._delivered.items()
-            if (offset := message.offset()) is not None and offset >= 0
+            for (topic, partition), message in self._delivered.items()
+            if topic == self._topic and (offset := message.offset()) is not None and offset >= 0
         ]
         earlier = {each.partition: each.offset for each in position.landmarks}
         for partition, offset, _ in found:
@@ -330,12 +377,15 @@ class Destination:
                 raise LossError(f"{self._topic}-{partition} has given offset {offset} to a second record")
         return found
 
-    def _check_age(self, records: list[Record], now_ms: int) -> None:
-        if (retention_ms := self._rules.retention_ms) >= 0:
-            oldest_ms = min((each.timestamp for each in records if each.timestamp >= 0), default=now_ms)
-            if oldest_ms < now_ms - retention_ms:
-                raise ExpiredError(
-                    f"its timestamp {oldest_ms} is older than the topic's retention.ms={retention_ms}, so it would be"
-                    " deleted at once",
-                    now_ms - retention_ms,
-                )
+    def _warn_of_age(self, records: list[Record], now_ms: int) -> None:
+        retention_ms = self._rules.retention_ms
+        expired = (each for each in records if 0 <= each.timestamp < now_ms - retention_ms)
+        if retention_ms >= 0 and (old := next(expired, None)) is not None:
+            line = "%s: its retention.ms=%d may soon delete the old records that are sent, offset=%d timestamp=%d"
+            topic = self._topic
+            _rarely.log((topic, "old"), logging.WARNING, line, topic, retention_ms, old.offset, old.timestamp)
+
+
+def _address_of(broker: BrokerMetadata) -> str:
+    host = str(broker.host)
+    return f"[{host}]:{broker.port}" if ":" in host else f"{host}:{broker.port}"

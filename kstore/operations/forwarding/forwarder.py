@@ -7,7 +7,7 @@ of the committed records, whatever has become of that transaction (KIP-98).
 import logging
 import math
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from time import monotonic
 from typing import NamedTuple
@@ -22,26 +22,24 @@ from kstore.operations.forwarding.clients import (
     SetupError,
     StoppedError,
 )
-from kstore.operations.forwarding.destination import Destination, ExpiredError, LossError, RefusedError
+from kstore.operations.forwarding.destination import Destination, LossError, RefusedError, ThrottledError
 from kstore.operations.forwarding.origin import Origin, Portion, reset_advice
 from kstore.operations.forwarding.pace import Pace
-from kstore.operations.forwarding.position import Position
+from kstore.operations.forwarding.position import Position, transactional_id_of
 
 CONNECT_S = 120
 # A new connection reads the topic's settings again, and notices a loss at the destination while the log is idle.
 RENEWAL_S = 3600
-# While the forwarder keeps up, new records wait so long for others to share their transaction.
-LINGER_S = 0.5
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.1, 10
 # Shorter failures are ordinary, for example while a new topic gets its leader.
 QUIET_S = 3
-TIME_TO_REACT_MS = 300_000
 
 
 class Route(NamedTuple):
     config: ClientConfig
     topic: str
-    transactional_id: str
+    # None for the id of the sender.
+    name: str | None
 
     def __str__(self) -> str:
         return f"the topic {self.topic} at {self.config['bootstrap.servers']}"
@@ -58,22 +56,36 @@ class Forwarder:
         self._pace = Pace()
         self._rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=600)
         self._has_connected = False
+        # The brokers that the destination has named last. A new attempt needs them if the first address has failed.
+        self._brokers: Sequence[str] = ()
+        self._paused_until_s = 0.0
         self._working_s = monotonic()
         self.sent = 0
 
-    def run(self, until: int | None) -> None:
+    def run(self, until: int | None, every_s: float) -> None:
         self._origin.begin()
-        self._repeat(lambda destination: self._follow(destination, until))
+        self._repeat(lambda destination: self._follow(destination, until, every_s))
 
     def reset(self, offset: int) -> None:
-        nothing = Portion([], self._origin.place_at(offset), 0, is_full=False)
+        origin = self._origin
+        nothing = Portion([], origin.place_at(offset), 0, is_full=False)
 
         def store(destination: Destination) -> bool:
-            destination.send(nothing, Position(self._origin.log_id, nothing.place, restore_id=self._origin.restore_id))
-            self._origin.reset(offset)
+            if self._route.name is None and self._belongs_to_other_copy(destination):
+                origin.become_new_sender()
+                return False
+            origin.note_sending(nothing.place)
+            destination.send(nothing, Position(origin.sender_id, nothing.place))
+            origin.reset(offset)
             return True
 
         self._repeat(store)
+
+    def _belongs_to_other_copy(self, destination: Destination) -> bool:
+        """True if a clone may still need the position. One that cannot be read is replaced, as the user has asked."""
+        with suppress(ForwardError):
+            return (position := destination.read_position()) is not None and self._origin.is_foreign(position)
+        return False
 
     def _repeat(self, work: Callable[[Destination], bool]) -> None:
         """`work` returns False if it needs a new connection."""
@@ -86,14 +98,15 @@ class Forwarder:
                     self._on_failure(error)
 
     def _attempt(self, work: Callable[[Destination], bool]) -> bool:
-        config, topic, transactional_id = self._route
-        clients = Clients(config, self._stop, self._on_delay)
+        config, topic, name = self._route
+        transactional_id = transactional_id_of(name or self._origin.sender_id, topic)
+        clients = Clients(config, self._brokers, self._stop, self._on_delay)
         clients.allow(min(CONNECT_S, self._timeout_s))
         with closing(Destination(clients, topic, transactional_id)) as destination:
             destination.open(self._pace.timeout_s)
             if self._origin.is_served_as(destination.cluster_id, topic):
                 raise ForwardError(f"{self._origin.path} is a part of {self._route}: name another broker or topic")
-            self._has_connected = True
+            self._has_connected, self._brokers = True, destination.brokers
             return work(destination)
 
     def _on_failure(self, error: AttemptFailedError) -> None:
@@ -108,28 +121,39 @@ class Forwarder:
             line = "%s: records are waiting for %s: %s"
             self._rarely.log(None, logging.WARNING, line, self._origin.path, self._route, reason)
 
-    def _follow(self, destination: Destination, until: int | None) -> bool:
+    def _follow(self, destination: Destination, until: int | None, every_s: float) -> bool:
         origin, pace, renewal_s = self._origin, self._pace, monotonic() + RENEWAL_S
         try:
-            position = origin.resume(destination.read_position(), str(self._route))
-            while not self._stop.is_set() and (until is None or position.place.offset < until):
+            found = destination.read_position()
+            destination.check_losses(found)
+            position = origin.resume(found, str(self._route), is_named=self._route.name is not None)
+            while (until is None or position.place.offset < until) and self._pause():
                 is_stale = monotonic() > renewal_s or destination.timeout_s != pace.timeout_s
                 if is_stale or destination.is_disturbed() or origin.offset != position.place.offset:
                     return False
+                began_s = monotonic()
                 if (portion := origin.read(pace.max_bytes, pace.max_records)) is None:
                     self._wait(until)
                     continue
                 position = self._send(destination, portion, position)
                 if not portion.is_full and until is None:
-                    self._stop.wait(LINGER_S)
+                    # A record that has just missed this transaction also has to wait for the end of the next one.
+                    self._paused_until_s = max(self._paused_until_s, began_s + every_s - 2 * (monotonic() - began_s))
         except LossError as error:
             advice = reset_advice(origin.start_offset, "send again what the log still has, which can repeat records")
             raise ForwardError(
                 f"{self._route} has lost records: {error}. {advice}. To accept the loss, reset to {origin.offset}"
             ) from None
-        except RefusedError:
+        except RefusedError, ThrottledError:
             return False
         return True
+
+    def _pause(self) -> bool:
+        """Waits for more records, or for the end of a quota's delay. False if the forwarder is stopped."""
+        if (left_s := self._paused_until_s - monotonic()) > 0:
+            self._stop.wait(min(left_s, threading.TIMEOUT_MAX))
+            self._working_s += left_s
+        return not self._stop.is_set()
 
     def _wait(self, until: int | None) -> None:
         if until is None:
@@ -139,9 +163,14 @@ class Forwarder:
         self._origin.wait(STEP_S)
 
     def _send(self, destination: Destination, portion: Portion, position: Position) -> Position:
+        self._origin.note_sending(position.place, portion.place)
         began_s = monotonic()
         try:
-            position = destination.send(portion, position)
+            position = destination.send(portion, position, is_throttled=self._pace.is_throttled)
+        except ThrottledError:
+            self._working_s, self._paused_until_s = monotonic(), destination.throttled_until_s
+            self._pace.on_throttle(portion, destination.throttled_until_s - began_s)
+            raise
         except AttemptFailedError:
             self._pace.on_failure(portion, monotonic() - began_s)
             if self._pace.timeout_s > destination.timeout_s:  # A large record gets its longer attempt.
@@ -153,15 +182,14 @@ class Forwarder:
                 raise
             offset = portion.place.offset - 1 if not portion.records else portion.records[0].offset
             advice = reset_advice(offset + 1, "skip the record")
-            if isinstance(error, ExpiredError):
-                following = self._origin.first_since(error.oldest_kept_ms + TIME_TO_REACT_MS)
-                advice = reset_advice(max(offset + 1, following), "skip the records that are about to expire")
             raise ForwardError(
                 f"{self._route} does not take the record at offset {offset} of {self._origin.path}: {error}. Change"
                 f" the topic's settings, and start again. {advice}"
             ) from None
         self._working_s = monotonic()
-        self._pace.on_commit(portion, self._working_s - began_s)
+        self._paused_until_s = max(self._working_s, destination.throttled_until_s)
+        is_throttled = destination.throttled_until_s > began_s
+        self._pace.on_commit(portion, self._paused_until_s - began_s, is_throttled=is_throttled)
         self._origin.commit(position.place)
         self.sent += len(portion.records)
         return position

@@ -12,17 +12,25 @@ from kstore.cluster.metadata_log.metadata_load import read_image
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.embedded.process.locks import try_flock
 from kstore.embedded.reading.cursor import Cursor
+from kstore.embedded.reading.cursor_commit import checksum_of
 from kstore.embedded.reading.cursor_file import Place
-from kstore.embedded.reading.places import check_losses, check_place, place_at, readable_at
+from kstore.embedded.reading.places import check_history, check_place, place_at, readable_at
 from kstore.embedded.readonly.log import ReadonlyLog, open_readonly
-from kstore.errors import CorruptRecordError, CursorError, ForwardError, KstoreError, OffsetOutOfRangeError
+from kstore.errors import (
+    CorruptRecordError,
+    CursorError,
+    ForwardError,
+    KstoreError,
+    LogTruncatedError,
+    OffsetOutOfRangeError,
+)
 from kstore.log.dirs.contents import has_partition
 from kstore.log.dirs.meta_properties import read_meta_properties
 from kstore.log.file_table import STAMP_FILE
-from kstore.log.log_id import keep_log_id, read_log_id, read_restore_id
 from kstore.log.segment.end_verdict import Writer
 from kstore.log.stored_end import sync_tail, writer_of
 from kstore.operations.forwarding.position import Position
+from kstore.operations.forwarding.sender import SendingNote, keep_sender_id, read_sender_id, store_sender_id
 
 # The size of a record without its key, value and headers.
 RECORD_BYTES = 10
@@ -62,10 +70,10 @@ class Origin(ExitStack):
             )._open()
             if not try_flock(stack.enter_context(open(self._cursor.path, "rb")).fileno()):
                 raise ForwardError(f"another forwarder is using the cursor {self._cursor.path}")
-            self.path, self.log_id = log.path, keep_log_id(log.path)
+            self.path, self.sender_id = log.path, keep_sender_id(log.path)
             self.push(stack.pop_all())
         self._flushed_offset = 0
-        self.restore_id = read_restore_id(os.path.dirname(self.path))
+        self._note = SendingNote(self._cursor.path)
         self._had_metadata_log = self._has_metadata_log()
 
     @property
@@ -79,10 +87,6 @@ class Origin(ExitStack):
     @property
     def end_offset(self) -> int:
         return self._log.end_offset
-
-    def first_since(self, timestamp_ms: int) -> int:
-        found = self._log.offset_for_timestamp(timestamp_ms)
-        return self.end_offset if found is None else found
 
     def is_served_as(self, cluster_id: str | None, topic: str) -> bool:
         """True if a running broker of that cluster has the log in that topic. A restored copy has the same ids."""
@@ -107,45 +111,73 @@ class Origin(ExitStack):
                 raise ForwardError(f"the oldest records of {self.path} are in an archive. {advice}") from None
             self._cursor.reset()
 
-    def resume(self, position: Position | None, destination: str) -> Position:
+    def resume(self, position: Position | None, destination: str, *, is_named: bool) -> Position:
         """Checks that the log continues at the destination's position, and moves the cursor there."""
         self._check_identity()
-        own, recovery_id = self._cursor._committed()
+        own = self._cursor._committed().place
         if position is None and own.record_offset < 0:
-            position = Position(self.log_id, own)
-        if position is None or (position.log_id == self.log_id and position.place.offset < own.offset):
+            position = Position(self.sender_id, own)
+        if position is None or (position.log_id == self.sender_id and position.place.offset < own.offset):
             known = 0 if position is None else position.place.offset
             found = "has no position for it" if position is None else f"has it only up to offset {known}"
             advice = reset_advice(max(known, self._log.start_offset), "send again what the log still has")
             raise ForwardError(
                 f"the cursor {self._cursor.path} is at offset {own.offset}, but {destination} {found}. The destination"
-                f" has lost records, or the cursor was moved or belongs to another destination or name. {advice}"
+                f" has lost records, or the cursor was moved or belongs to another destination or name. {advice}. If"
+                f" this device is a clone that has got a name of its own, reset to {own.offset} instead"
             )
-        if position.log_id != self.log_id:
-            advice = reset_advice(self._safe_offset(), "send this log in its place")
-            raise ForwardError(
-                f"{destination} has got another log than {self.path} under this name. If both are in use, give each"
-                f" its own name. {advice}"
-            )
+        if self.is_foreign(position):
+            raise self._foreign_error(position, destination, is_named)
         try:
             check_place(self._log._source, position.place)
-            if position.place.offset > own.offset:
-                self._check_unproven(position, recovery_id)
         except OffsetOutOfRangeError as error:
             advice = reset_advice(self._safe_offset(), SKIP_NONE)
             raise ForwardError(f"{self.path} does not continue what {destination} has got: {error}. {advice}") from None
         if position.place != own:
+            self._check_truncations(position.place)
             self.commit(position.place)
-        return position._replace(restore_id=self.restore_id)
+        return position
 
-    def _check_unproven(self, position: Position, recovery_id: int) -> None:
-        """Compaction may have removed the record that would show a restore. Raises OffsetOutOfRangeError."""
-        check_losses(self._log._source, recovery_id, position.place)
-        if (
-            position.restore_id != self.restore_id
-            and readable_at(self._log._source, position.place.record_offset) is None
-        ):
-            raise OffsetOutOfRangeError("it was restored, and no longer has the last record that was sent")
+    def is_foreign(self, position: Position) -> bool:
+        """True unless this forwarder has written the position, or its log has the very record that was sent last."""
+        place, own = position.place, self._cursor._committed().place
+        if position.log_id != self.sender_id:
+            return True
+        if place == own or self._note.has(place):
+            return False
+        record = readable_at(self._log._source, place.record_offset)
+        return record is None or checksum_of(record) != place.record_checksum
+
+    def _foreign_error(self, position: Position, destination: str, is_named: bool) -> ForwardError:
+        offset = self._safe_offset()
+        if position.log_id != self.sender_id:
+            problem = f"{destination} has got another log than {self.path} under this name"
+        else:
+            problem = (
+                f"{self.path} does not continue what {destination} has got, up to offset {position.place.offset}. The"
+                " log is a clone of one that another device forwards, or it was restored from an older copy"
+            )
+        advice = reset_advice(offset, "continue with the records that this copy has not sent")
+        if is_named:
+            advice = (
+                "If both are in use, as on clones of one image, give this one another --name, also for the following"
+                f" step. {advice}"
+            )
+        return ForwardError(f"{problem}. {advice}")
+
+    def become_new_sender(self) -> None:
+        self.sender_id = store_sender_id(self.path)
+
+    def note_sending(self, *places: Place) -> None:
+        self._note.write(places)
+
+    def _check_truncations(self, place: Place) -> None:
+        """A commit at the destination's place would hide the truncations since the cursor's last one."""
+        own = self._cursor._committed()
+        try:
+            check_history(self._log._source, own.recovery_id, own.tag, place.offset)
+        except LogTruncatedError as error:
+            raise ForwardError(f"{error}. {reset_advice(error.offset, SKIP_NONE)}") from None
 
     def _safe_offset(self) -> int:
         """An offset from which the forwarder skips no record that the log has."""
@@ -193,8 +225,8 @@ class Origin(ExitStack):
         self._cursor._store(place, flush=False)
 
     def _check_identity(self) -> None:
-        if read_log_id(self.path) != self.log_id:
-            raise ForwardError(f"{self.path} was deleted or replaced. Start the forwarder again to send a new log")
+        if read_sender_id(self.path) != self.sender_id:
+            raise ForwardError(f"{self.path} was deleted or replaced, or has got a new id. Start the forwarder again")
         if self._had_metadata_log and not self._has_metadata_log():  # The broker has joined a cluster.
             _refuse_replica(self._log)
 

@@ -24,17 +24,21 @@ class Landmark(NamedTuple):
     checksum: int
 
 
+def transactional_id_of(name: str, topic: str) -> str:
+    """It is also the name of the position's topic."""
+    return f"kstore-forward.{name}.{topic}"
+
+
 def checksum_of(key: bytes | None, value: bytes | None) -> int:
     """It leaves out the timestamp, which a broker may replace."""
     return crc32(value or b"", crc32(key or b""))
 
 
 class Position(NamedTuple):
+    # The id of the sender.
     log_id: str
     place: Place
     landmarks: tuple[Landmark, ...] = ()
-    # Empty unless the source was restored from a backup.
-    restore_id: str = ""
     # The id of the topic, and the partition for records without a key. Both are set with the first transaction.
     topic_id: str = ""
     keyless_partition: int = -1

@@ -5,14 +5,16 @@ import re
 import shutil
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import closing, contextmanager
+from types import SimpleNamespace
 
 import pytest
-from confluent_kafka import Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions
 
 import kstore
+from kstore.cli.main import main
 from kstore.embedded.reading.cursor_file import Place
 from kstore.log.dirs.meta_properties import MetaProperties, write_meta_properties
 from kstore.log.log_id import read_log_id
@@ -20,6 +22,7 @@ from kstore.operations.forwarding import pace
 from kstore.operations.forwarding.origin import Portion
 from kstore.operations.forwarding.position import MAX_LANDMARKS, Landmark, Position, parse_position
 from tests.embedded.logs import fill, open_log, wait_for
+from tests.judge.java import wait_until
 
 extended = pytest.mark.extended
 TOPIC = "central"
@@ -63,7 +66,7 @@ def following(source, broker, **options):
     stop = threading.Event()
     with ThreadPoolExecutor() as threads:
         try:
-            yield threads.submit(forward, source, broker, exit_at_end=False, stop=stop, **options)
+            yield threads.submit(forward, source, broker, exit_at_end=False, stop=stop, **{"every_s": 0.1} | options)
         finally:
             stop.set()
 
@@ -267,7 +270,7 @@ def test_loss_at_the_destination_is_an_error(log, tmp_path, kstore_broker, loss)
     [
         ({"max_message_bytes": 2000}, {"value": random.Random(0).randbytes(3000)}, "too large"),
         ({"cleanup_policy": "compact"}, {"key": None}, "validate"),
-        ({"retention_ms": 3_600_000}, {"timestamp_ms": 5000}, "deleted at once"),
+        ({"message_timestamp_before_max_ms": 3_600_000}, {"timestamp_ms": 5000}, "a clock may be wrong"),
         ({}, {"headers": [("a\0b", b"")]}, "NUL"),
     ],
 )
@@ -284,12 +287,106 @@ def test_refused_record_stops_the_forwarder_right_before_it(log, kstore_broker, 
 
 
 @extended
-def test_one_reset_skips_all_expired_records(log, kstore_broker):
-    kstore_broker.create_topic(TOPIC, retention_ms=3_600_000)
-    for _ in range(5):
-        log.append("old", timestamp_ms=5000)
+def test_old_records_are_sent_and_reported(log, kstore_broker, caplog):
+    kstore_broker.create_topic("readings", retention_ms=3_600_000)
     log.append("new", timestamp_ms=time.time_ns() // 10**6)
-    assert follow_advice(log, kstore_broker, "deleted at once") == 5
+    log.append("old", timestamp_ms=5000)
+    assert kstore.forward(log, "readings", kstore_broker.bootstrap_servers, exit_at_end=True) == 2
+    assert "retention.ms=3600000 may soon delete the old records that are sent, offset=1" in caplog.text
+
+
+def write(path, keys, prefix=""):
+    """Appends to a compacted log, and returns the values that remain."""
+    with open_log(path, cleanup_policy="compact") as log:
+        for number, key in enumerate(keys):
+            log.append(f"{prefix} {number}", key=f"{prefix}{key}")
+        log.compact()
+        return [value for value in values_of(log) if value.startswith(prefix.encode())]
+
+
+@extended
+@pytest.mark.parametrize("kind", ["log", "store"])
+def test_clones_of_an_image_that_was_never_forwarded_need_no_help(tmp_path, kstore_broker, kind):
+    write(image := tmp_path / "image", "")
+    if kind == "store":
+        kstore.LogStore.open(image).close()
+    for name in "ab":
+        shutil.copytree(image, path := tmp_path / name)
+        with (kstore.LogStore.open if kind == "store" else kstore.Log.open)(path) as opened:
+            (opened.log("log") if kind == "store" else opened).append(name)
+        assert forward(path / "log-0", kstore_broker) == 1
+    assert values(kstore_broker) == [b"a", b"b"]
+
+
+@extended
+@pytest.mark.parametrize("name", [None, "gate"])
+def test_clones_of_a_forwarded_image_send_each_record_once_after_the_advice(tmp_path, kstore_broker, name):
+    expected = write(tmp_path / "image", "s", "image")
+    forward(tmp_path / "image", kstore_broker, name=name)
+    names = {"first": name, "shorter": name, "compacted": name}
+    for device, keys in zip(names, ("xyz", "x", "xxxxx"), strict=True):
+        shutil.copytree(tmp_path / "image", path := tmp_path / device)
+        expected += write(path, keys, device)
+        if device != "first":
+            with pytest.raises(kstore.ForwardError, match=f"a clone.*{'another --name' * bool(name)}.*--reset-to 1 "):
+                forward(path, kstore_broker, name=name)
+            names[device] = name and device
+            forward(path, kstore_broker, name=names[device], reset_to=1)
+        forward(path, kstore_broker, name=names[device])
+    for device in names:
+        expected += write(tmp_path / device, "k", f"{device} again")
+        assert forward(tmp_path / device, kstore_broker, name=names[device]) == 1
+    assert values(kstore_broker) == expected
+
+
+@extended
+def test_crash_before_the_commit_of_the_cursor_needs_no_help_after_a_compaction(tmp_path, kstore_broker):
+    write(path := tmp_path / "gateway", "a")
+    forward(path, kstore_broker)
+    stored = (cursor := path / "log-0" / f"forward-{TOPIC}.cursor").read_bytes()
+    write(path, "b")
+    forward(path, kstore_broker)
+    cursor.write_bytes(stored)
+    write(path, "b")
+    assert forward(path, kstore_broker) == 1
+
+
+@extended
+def test_records_of_one_interval_share_a_transaction(log, kstore_broker):
+    with following(log, kstore_broker, every_s=3600) as running:
+        log.append("first")
+        wait_for(lambda: log.cursor(f"forward-{TOPIC}").offset == 1)
+        fill(log, 3)
+        assert not wait([running], timeout=1).done
+    assert (running.result(), forward(log, kstore_broker)) == (1, 3)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("sizes", "bytes_per_s"), [([1000] * 500, 10_000), ([500] * 80, 1000), ([300_000, 10], 10_000)]
+)
+def test_quota_keeps_no_transaction_open_for_long(log, kstore_broker, sizes, bytes_per_s):
+    kstore_broker.create_topic(TOPIC, partitions=3)
+    quota = ["--client-id", "kstore-forward", "--producer-byte-rate", str(bytes_per_s)]
+    assert main(["quotas", "set", *quota, "-b", kstore_broker.bootstrap_servers]) == 0
+    for number, size in enumerate(sizes):
+        log.append(random.randbytes(size), key=str(number), timestamp_ms=time.time_ns() // 10**6)
+    config = {"bootstrap.servers": kstore_broker.bootstrap_servers, "group.id": "watcher"}
+    committed, everything = (Consumer(config | {"isolation.level": f"read_{each}committed"}) for each in ("", "un"))
+    since_s, longest_s = {}, 0
+    with following(log, kstore_broker), closing(committed), closing(everything):
+
+        def is_sent():
+            nonlocal longest_s
+            for place in (TopicPartition(TOPIC, number) for number in range(3)):
+                end_offset = everything.get_watermark_offsets(place, 60)[1]
+                if (stable_offset := committed.get_watermark_offsets(place, 60)[1]) < end_offset:
+                    began_s = since_s.setdefault((place.partition, stable_offset), time.monotonic())
+                    longest_s = max(longest_s, time.monotonic() - began_s)
+            return log.cursor(f"forward-{TOPIC}").offset == len(sizes)
+
+        wait_until(is_sent, timeout=300, what="all records are sent", interval=0.05)
+    assert (longest_s <= 15, sorted(values(kstore_broker))) == (True, sorted(values_of(log)))
 
 
 @extended
@@ -357,7 +454,7 @@ def test_transactions_grow_to_the_link_and_only_a_large_record_gets_a_longer_tim
         return Portion([], Place(0), size, is_full=True)
 
     steps = pace.Pace()
-    for _ in range(4):
+    for _ in range(5):
         steps.on_commit(portion(steps.max_bytes), steps.max_bytes / 20_000)
     assert steps.max_bytes == pytest.approx(20_000 * pace.TARGET_S, abs=1)
     steps.on_failure(portion(steps.max_bytes), pace.TIMEOUT_S)
@@ -366,3 +463,25 @@ def test_transactions_grow_to_the_link_and_only_a_large_record_gets_a_longer_tim
     assert steps.timeout_s > pace.TIMEOUT_S
     steps.on_commit(portion(1000), 1)
     assert steps.timeout_s == pace.TIMEOUT_S
+
+
+def test_quota_shrinks_transactions_to_its_rate_also_below_their_first_size():
+    steps = pace.Pace()
+    steps.on_throttle(Portion([], Place(0), 16_000, is_full=True), 32)
+    assert (steps.max_bytes, steps.is_throttled) == (500 * pace.THROTTLED_TARGET_S, True)
+    steps.on_commit(Portion([], Place(0), size := steps.max_bytes, is_full=True), 0.01)
+    assert (steps.max_bytes, steps.is_throttled) == (pace.MAX_GROWTH * size, False)
+
+
+@extended
+def test_forwarder_continues_when_the_only_broker_that_it_was_given_dies(log, kstore_cluster):
+    kstore_cluster.create_topic(TOPIC, partitions=3)
+    first = SimpleNamespace(bootstrap_servers=kstore_cluster.bootstrap_servers.split(",")[0])
+    with following(log, first):
+        log.append("before")
+        wait_for(lambda: log.cursor(f"forward-{TOPIC}").offset == 1)
+        kstore_cluster.faults.stop_broker(1)
+        for end_offset in (2, 3):
+            log.append("after")
+            wait_for(lambda end_offset=end_offset: log.cursor(f"forward-{TOPIC}").offset == end_offset)
+    assert values(kstore_cluster) == values_of(log)

@@ -1,0 +1,90 @@
+"""The files by which a forwarder tells its own position from that of another copy of its log.
+
+Devices are often cloned from one image, and so share the id of their log. The id of the *sender* is therefore drawn
+when the log is first forwarded. Clones of a log that has one already share it, until a reset draws another.
+"""
+
+import fcntl
+import json
+import os
+from collections.abc import Sequence
+from contextlib import suppress
+
+from kstore._native.storage.new_files import open_file
+from kstore._native.system import calls
+from kstore.embedded.reading.cursor_file import Place
+from kstore.errors.disk_full import reporting_full_disk
+from kstore.log.file_table import LOG_ID_FILE, PARTITION_METADATA, SENDER_FILE
+from kstore.log.log_id import read_log_id
+from kstore.log.storage.checkpoint_file import fsync_directory, read_file, replace_file
+from kstore.log.storage.directory import SENDING_SUFFIX, is_reader_file
+from kstore.log.storage.disk_space import NO_SPACE
+
+# The note of a transaction is shorter than a sector, and is overwritten in place.
+NOTE_BYTES = 128
+
+
+def read_sender_id(directory: str) -> str | None:
+    """Raises OSError."""
+    return (read_file(f"{directory}/{SENDER_FILE}") or b"").decode("latin-1").strip() or None
+
+
+def store_sender_id(directory: str, sender_id: str | None = None) -> str:
+    """By default it draws a new id. Raises OSError."""
+    sender_id = sender_id or os.urandom(8).hex()
+    with reporting_full_disk(directory):
+        replace_file(f"{directory}/{SENDER_FILE}", f"{sender_id}\n".encode())
+    return sender_id
+
+
+def keep_sender_id(directory: str) -> str:
+    """Forwarders to several destinations may begin at the same moment, so they take turns. Raises OSError."""
+    if (sender_id := read_sender_id(directory)) is not None:
+        return sender_id
+    with reporting_full_disk(directory), open(f"{directory}/{SENDER_FILE}", "ab", opener=open_file) as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        return read_sender_id(directory) or store_sender_id(directory, _earlier_id(directory))
+
+
+def _earlier_id(directory: str) -> str | None:
+    """The id of the log, if release 0.9 may have forwarded under it, or if a backup of a single log has only that.
+
+    Both have stored the id of a single log. In a partition, a forwarder has left only its cursor.
+    """
+    names = os.listdir(directory)
+    if PARTITION_METADATA in names:
+        cursors = (f"{directory}/{name}" for name in names if name.endswith(".cursor") and is_reader_file(name))
+        is_known = any(map(os.path.getsize, cursors))
+    else:
+        is_known = LOG_ID_FILE in names
+    return read_log_id(directory) if is_known else None
+
+
+class SendingNote:
+    """The places before and after the forwarder's last transaction, which are durable before it begins.
+
+    After a crash they prove that the position is this forwarder's, even if compaction has removed its last record.
+    """
+
+    def __init__(self, cursor_path: str) -> None:
+        self._path = cursor_path + SENDING_SUFFIX
+        self._is_named = False
+
+    def has(self, place: Place) -> bool:
+        """Raises OSError."""
+        with suppress(ValueError, TypeError):
+            return list(place) in json.loads(read_file(self._path) or b"")
+        return False
+
+    def write(self, places: Sequence[Place]) -> None:
+        """A full disk must not stop the forwarder that frees it. Raises OSError."""
+        try:
+            with open(open_file(self._path, os.O_WRONLY | os.O_CREAT), "wb", buffering=0) as file:
+                file.write(json.dumps(places).encode().ljust(NOTE_BYTES))
+                calls.sync_data(file.fileno())
+            if not self._is_named:
+                fsync_directory(os.path.dirname(self._path))
+                self._is_named = True
+        except OSError as error:
+            if error.errno not in NO_SPACE:
+                raise
