@@ -3,7 +3,7 @@
 An exception is raised where the fault is found, with the facts in its message. The request handler returns its `code`.
 Kafka's clients retry after errors that are `retriable` (Errors.java and the exceptions that it names).
 
-In dependency order: frames, kafka_words, names.
+In dependency order: disk_full, frames, kafka_words, names.
 """
 
 from collections.abc import Callable, Mapping, Sequence

@@ -19,6 +19,8 @@ HAS_POLLER = True
 JOINS_REAL_CLUSTERS = True
 MEMORY_DIRECTORY = "/dev/shm"
 MOUNT_TABLE = "/proc/self/mounts"
+# It also shows which directory of its file system each mount has (proc_pid_mountinfo(5)).
+MOUNT_SOURCES = "/proc/self/mountinfo"
 DIRECT_READS = os.O_DIRECT
 # A Python that was built for an old glibc, such as some of conda's, lacks these two in `os`.
 SEEK_DATA, SEEK_HOLE = 3, 4

@@ -15,7 +15,7 @@ SHARED_FORMAT = "portable 1"
 KEEPS_LOCKS_APART = BINDS_HELD_ADDRESS = HAS_POLLER = JOINS_REAL_CLUSTERS = False
 MEMORY_DIRECTORY = ""
 # There is no file that lists the mounts, so no disk is known to be missing.
-MOUNT_TABLE = os.devnull
+MOUNT_TABLE = MOUNT_SOURCES = os.devnull
 DIRECT_READS = 0
 SEEK_DATA, SEEK_HOLE = (4, 3) if os.uname().sysname == "Darwin" else (3, 4)
 DAMAGE_ERRNOS = ()

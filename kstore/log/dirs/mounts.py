@@ -13,8 +13,7 @@ from kstore._native.system import calls
 from kstore.log.file_table import FAILED_FILE
 
 MOUNTED = calls.MOUNT_TABLE
-# It also shows which directory of its file system each mount has (proc_pid_mountinfo(5)).
-MOUNT_SOURCES = "/proc/self/mountinfo"
+MOUNT_SOURCES = calls.MOUNT_SOURCES
 CONFIGURED = "/etc/fstab"
 IN_MEMORY = ("tmpfs", "ramfs")
 

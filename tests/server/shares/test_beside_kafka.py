@@ -6,6 +6,7 @@ import pytest
 
 from kstore.coordinator.share_state.state import ShareKey
 from kstore.errors.names import error_name
+from tests.cli.run import Kstore
 from tests.judge.home import KAFKA_4
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kraft import Quorum
@@ -319,3 +320,15 @@ def work_in_cluster(queue):
     key = str(ShareKey(queue.name, queue.topic_id, 0))
     [found] = ask(queue.client, "FindCoordinator", 6, key_type=2, coordinator_keys=[key]).coordinators
     return queue.client.socket.getpeername()[1], queue.port, found.port
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("longest_ms", [None, "3600000"])
+def test_long_lock_under_kraft_needs_the_key_that_the_refusal_names(tmp_path, capfd, longest_ms):
+    key = "group.share.max.record.lock.duration.ms"
+    with Quorum(KAFKA_4, tmp_path / "controllers", overrides={key: longest_ms} if longest_ms else {}) as quorum:
+        server = KstoreServer(tmp_path / "kstore", overrides=quorum.broker_settings(1))
+        with running(server):
+            words = ["workers", "--set", "share.record.lock.duration.ms=1h", "--dead-letters", "-b", server.bootstrap]
+            ran = Kstore(capfd)("groups", "config", *words)
+    assert (ran.status, f"{key}. Under KRaft" in ran.err) == ((0, False) if longest_ms else (1, True)), ran.err
