@@ -4,6 +4,7 @@ If a test fails with a new Python or library, adapt that code before you allow t
 """
 
 import asyncio
+import hashlib
 import inspect
 import logging
 import socket
@@ -20,6 +21,7 @@ import crc32c
 import pytest
 
 from kstore.coordinator.transaction.partition_set import PartitionSet
+from kstore.log import log_id
 from kstore.security import libssl
 
 
@@ -140,3 +142,7 @@ def test_protobuf_has_the_printer_and_the_varints():
     assert parameters(_Printer._MessageToJsonObject) == ["message"]
     assert parameters(_Printer._RegularMessageToJsonObject) == ["message", "js"]
     assert _DecodeVarint(b"x" + _VarintBytes(300), 1) == (300, 3)
+
+
+def test_id_of_a_log_uses_the_hash_of_hashlib() -> None:
+    assert log_id.blake2b is hashlib.blake2b

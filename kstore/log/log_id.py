@@ -5,8 +5,8 @@ when the log becomes a topic, so a backup and that step store it in a file of it
 """
 
 import os
+from _blake2 import blake2b  # `hashlib` would load OpenSSL into each program that opens a log.
 from collections.abc import Sequence
-from hashlib import blake2b
 from zlib import crc32
 
 from kstore.log.file_table import BACKUP_FILE, LOG_ID_FILE, PARTITION_METADATA, RESTORED_FILE
