@@ -164,7 +164,7 @@ MISTAKES = [
     alter(GROUP_CONFIG, "g", ("colour", "red")),
     alter(GROUP_CONFIG, "g", ("consumer.session.timeout.ms", "soon")),
     alter(GROUP_CONFIG, "g", ("consumer.session.timeout.ms", "10")),
-    alter(GROUP_CONFIG, "g", ("share.record.lock.duration.ms", "99999999")),
+    alter(GROUP_CONFIG, "g", ("share.partition.max.record.locks", "99999999")),
     alter(GROUP_CONFIG, "g", ("share.auto.offset.reset", "first")),
     alter(GROUP_CONFIG, "g", ("share.isolation.level", "dirty")),
     alter(GROUP_CONFIG, "", ("share.isolation.level", "read_committed")),

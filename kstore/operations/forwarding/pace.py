@@ -8,8 +8,8 @@ THROTTLED_TARGET_S = 4
 FIRST_BYTES = 16 * 1024
 MAX_BYTES = 4 * 1024 * 1024
 MAX_RECORDS = 20_000
-# A quota delays nothing until its allowance of about ten seconds is used up, so each step must be small.
-MAX_GROWTH = 2
+# A quota delays nothing until its allowance is used up. A transaction that is far beyond it is given up.
+MAX_GROWTH = 4
 # A forwarder that loses its link holds back the readers for this time. Only a large record on a slow link gets more,
 # up to the default of transaction.max.timeout.ms.
 TIMEOUT_S, MAX_TIMEOUT_S = 60, 900

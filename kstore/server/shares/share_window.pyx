@@ -342,7 +342,7 @@ cdef class ShareWindow:
         """The ranges (first offset, last offset, state, count) that store these changes.
 
         A coordinator joins only ranges of the same state and count, so their number would grow behind a record that
-        stays. In a long window, one range therefore replaces all between two unfinished records. Its count makes it win.
+        stays. In a long window, one range therefore replaces all between two unfinished records. Its high count wins.
         """
         cdef Change change
         cdef Deliveries deliveries = self.deliveries
