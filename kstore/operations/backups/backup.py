@@ -11,6 +11,7 @@ from kstore.embedded.process.descriptors import limit_read_files
 from kstore.errors import BackupError, KstoreError
 from kstore.operations.backups.building import BackupResult, OnProgress
 from kstore.operations.backups.mirror import mirror
+from kstore.operations.backups.points.continuity import keep_identity
 from kstore.operations.backups.target import check_apart
 
 type Path = str | os.PathLike[str]
@@ -54,6 +55,7 @@ def backup(
             if every or keep or endpoint or region:
                 raise ValueError("these options need a store as the target, such as s3://bucket/prefix or file:///path")
             check_apart(roots, path := os.path.realpath(expand_home(target)))
+            keep_identity(roots)  # A later first forward then uses the id that the copy has.
             return mirror(roots, path, on_progress or (lambda *_: None))
         load("kstore.operations.backups.points.directories")
         from kstore.operations.backups.points.directories import Directories

@@ -15,7 +15,7 @@ COUNTERS = (
     ("expired_locks", "expired", "Records that a member of a share group has held longer than its lock"),
     ("dead_letters", "dead_letters", "Records of share groups that were written to a dead-letter topic"),
     ("dropped_records", "dropped", "Records that a share group has given up without a dead letter"),
-    ("partition_stops", "stops", "Times that an unfinished record has stopped a share group's partition for 5 s"),
+    ("partition_stops", "stops", "Times that unfinished records have stopped a share group's partition for 5 s"),
 )
 
 

@@ -177,6 +177,12 @@ GROUPS = [
         changes=lambda scene: scene.brokers.committed_offsets("billing") == {("orders", 0): 7},
     ),
     asks(
+        "groups config workers --set share.record.lock.duration.ms=50s",
+        "IncrementalAlterConfigs",
+        prints="altered",
+        changes=showing("groups config workers", "50000"),
+    ),
+    asks(
         "groups delete billing",
         "DeleteGroups",
         prepare=Scene.with_group,
