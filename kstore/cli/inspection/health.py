@@ -43,13 +43,14 @@ class Status(NamedTuple):
             return self._sync_status
         if self.problems.has_unreadable_records:
             return UNREADABLE
-        if self.problems.has_bad_disk:
+        if self.problems.has_bad_disk or self.problems.has_replaced_broker:
             return UNAVAILABLE
-        return UNDER_REPLICATED if self.problems.stops_clients or self.problems.has_bad_archive else 0
+        has_bad_store = self.problems.has_bad_archive or self.problems.has_late_backup
+        return UNDER_REPLICATED if self.problems.stops_clients or has_bad_store else 0
 
     @property
     def wait_status(self) -> int:
-        """0 if a broker may be stopped. Disks, damage and remote storage do not count: a restart may be their remedy.
+        """0 if a broker may be stopped. Disks, damage and stores do not count: a restart may be their remedy.
 
         The ISRs alone are not enough: they stay as they are until the session of a dead broker has expired, and for as
         long as ZooKeeper is down. Moves have to end first, because they change the replicas that a partition relies on.

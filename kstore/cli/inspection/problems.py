@@ -3,7 +3,7 @@
 import re
 import time
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -77,6 +77,12 @@ WORDINGS: Mapping[str, Wording] = {
         "Enlarge the disk, lower the retention, or delete a topic that you no longer need. Do not remove files by hand."
         " If a move has filled the disk, run `kstore topics reassign --cancel` instead. The broker continues by itself"
         ' (docs/failures/disks.md, "A full disk").',
+    ),
+    ProblemKind.REPLACED_BROKER: Wording(
+        "Broker replaced",
+        "bad",
+        "Another broker was restored from this one's backup, so this one refuses writes. Point your clients at the new"
+        " broker, copy the records that it lacks, and retire this one (docs/broker/backup.md).",
     ),
     SILENT_BROKER: Wording(
         "Broker silent",
@@ -174,6 +180,12 @@ WORDINGS: Mapping[str, Wording] = {
         "The leader uploads these offsets again from its own log. This follows an unclean election or a damaged upload,"
         " and is shown for an hour (docs/failures/remote-storage.md).",
     ),
+    ProblemKind.LATE_BACKUP: Wording(
+        "Backup not current",
+        "warn",
+        "The loss of this machine would lose the records since that time. Check the store, its address and the"
+        " credentials, and read the broker's output. The backup continues by itself (docs/broker/backup.md).",
+    ),
     ProblemKind.DAMAGED_RECORDS: Wording(
         "Repair running",
         "warn",
@@ -252,6 +264,8 @@ class Problems(NamedTuple):
     # The address of each known broker's remote storage, or NO_STORE.
     stores: Mapping[int, str] = {}
     archives: Archives = MappingProxyType({})
+    # The address of a standalone broker's backup, and the age of its newest point, which is None before the first.
+    backup: JsonObject | None = None
 
     @property
     def failures(self) -> dict[int, str]:
@@ -279,6 +293,14 @@ class Problems(NamedTuple):
             ProblemKind.STOPPED_UPLOADS,
             ProblemKind.DAMAGED_ARCHIVE,
         )
+
+    @property
+    def has_late_backup(self) -> bool:
+        return self._has(ProblemKind.LATE_BACKUP)
+
+    @property
+    def has_replaced_broker(self) -> bool:
+        return self._has(ProblemKind.REPLACED_BROKER)
 
     @property
     def has_broker_out_of_touch(self) -> bool:
@@ -333,7 +355,8 @@ class Problems(NamedTuple):
     def as_json(self) -> JsonObject:
         unknown = [{"broker": broker, "reason": reason} for broker, reason in sorted(self.unknown.items())]
         tiered = {"tiered_topics": archive_rows(self.archives)} if self.archives else {}
-        return {"problems": self.rows, "problems_unknown": unknown, **tiered}
+        backup = {"backup": self.backup} if self.backup else {}
+        return {"problems": self.rows, "problems_unknown": unknown, **tiered, **backup}
 
 
 def read_problems(survey: Survey) -> Problems:
@@ -360,7 +383,14 @@ def read_problems(survey: Survey) -> Problems:
     stores = {broker: responses[broker].store_address or NO_STORE for broker in versions.keys() & responses.keys()}
     archives = {(each.topic, each.partition): each for broker in reported for each in responses[broker].archives}
     problems = Problems(_merged(by_cause(rows) + clocks), unknown, versions=versions, stores=stores, archives=archives)
-    return problems._replace(has_failed_check=bool(problems.failures))
+    return problems._replace(has_failed_check=bool(problems.failures), backup=_backup_of(responses.values()))
+
+
+def _backup_of(responses: Iterable[DescribeClusterResponse]) -> JsonObject | None:
+    for each in responses:
+        if each.backup_address:
+            return {"address": each.backup_address, "age_ms": each.backup_age_ms if each.backup_age_ms >= 0 else None}
+    return None
 
 
 def _lost_contacts(row: JsonObject, controller: int | None) -> Iterator[frozenset[int]]:

@@ -14,6 +14,7 @@ from tests.cli.console.test_no_surprises import confirm
 from tests.cli.run import commit
 from tests.judge.browser import PRINTED, Console, running_console
 from tests.judge.java import free_port, wait_until
+from tests.judge.kstore import KstoreServer
 
 pytestmark = [pytest.mark.extended, pytest.mark.browser]
 
@@ -294,6 +295,17 @@ def test_phone_shows_names_and_states(browser, broker, console):
             assert (cell["width"] >= 100, badge["x"] + badge["width"] <= 390) == (True, True)
             tables = browser.all(".scroll")
             assert [each.get_property("scrollWidth") - each.get_property("clientWidth") for each in tables] == [0]
+
+
+def test_overview_shows_the_age_of_the_backup(browser, tmp_path):
+    server = KstoreServer(tmp_path / "broker", options=["--backup", f"file://{tmp_path}/bucket"])
+    server.start(timeout=120)
+    try:
+        with running_console(server.bootstrap) as console:
+            browser.get(console.url)
+            browser.find(".tile", "Age of the backup", " s", f"{tmp_path}/bucket")
+    finally:
+        server.stop()
 
 
 def test_all_tabs_work_after_a_restart(browser, broker):

@@ -85,11 +85,12 @@ def add_status(group: Commands) -> None:
             "  1  no broker responds\n"
             "  3  replicas are out of sync, a broker does not respond or cannot reach ZooKeeper, its controller\n"
             "     or another broker, two brokers have the same address, an internal topic needs more brokers,\n"
-            "     or remote storage fails\n"
-            "  4  partitions are offline or below min.insync.replicas, or a disk is full, hung or has failed\n"
+            "     remote storage fails, or the broker's backup is not current\n"
+            "  4  partitions are offline or below min.insync.replicas, a disk is full, hung or has failed,\n"
+            "     or the broker has been replaced from its backup\n"
             "  5  records cannot be read\n"
             "The partitions decide first, so a full disk gives 3 once its replicas have left the ISR.\n"
-            "With --wait, disks, remote storage and unreadable records do not count,"
+            "With --wait, disks, remote storage, the backup and unreadable records do not count,"
             " but a move that is still copying gives 3."
         ),
         examples=EXAMPLES,
@@ -192,6 +193,9 @@ def print_status(status: Status, more_columns: Sequence[Column], most: int | Non
     if status.problems is not None:
         if tiered := status.problems.as_json().get("tiered_topics"):
             print_table(ARCHIVE_COLUMNS, tiered[:most])
+        if backup := status.problems.backup:
+            age = "no point yet" if backup["age_ms"] is None else f"{age_text(backup['age_ms'])} old"
+            print(f"backup in {one_line(backup['address'])}: {age}")
         print_problems(status.problems, most)
 
 

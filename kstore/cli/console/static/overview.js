@@ -1,6 +1,6 @@
 // Is the cluster well, how fast does it run, and how much do its groups lag?
 
-import { atLeast, count, link, named, number, rate, size, text, time } from "./format.js";
+import { atLeast, count, duration, link, named, number, rate, size, text, time } from "./format.js";
 import { html } from "./lib.js";
 import { Plot } from "./plot.js";
 import { addressOfRecord } from "./records/address.js";
@@ -152,6 +152,11 @@ function lagDetail({ lag, group_count, has_all_groups }) {
   return `in ${count(group_count, "group")}${lag == null ? ", partly unknown" : ""}`;
 }
 
+function backupAge({ age_ms }, isStale) {
+  if (isStale) return "unknown";
+  return age_ms == null ? "no point yet" : duration(age_ms / 1000);
+}
+
 /** The worst fault, and its tone. */
 function verdict(data, down, isStale) {
   const worst = (tone) => data.problems.find((each) => each.tone === tone);
@@ -184,6 +189,7 @@ export function Overview({ data, isStale }) {
         detail="${count(data.partition_count - data.internal_partition_count, "partition")}, without internal ones" />
       <${Tile} label="Records per second" value=${rate(data.records_per_s)} detail="without internal topics" />
       <${Tile} label="Lag" value=${atLeast(data.known_lag, data.lag != null)} detail=${lagDetail(data)} />
+      ${data.backup && html`<${Tile} label="Age of the backup" value=${backupAge(data.backup, isStale)} detail=${data.backup.address} />`}
     </dl>
     <${Card} title="Brokers"><${Table} columns=${BROKERS} rows=${brokers} id=${(row) => row.broker} /><//>
     ${data.problems.length + data.problems_unknown.length > 0 && html`<${Problems} rows=${data.problems} unknown=${data.problems_unknown} />`}

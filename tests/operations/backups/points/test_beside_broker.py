@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -109,6 +110,9 @@ def test_same_command_brings_a_lost_machine_back(machines, minio, capfd):
     assert "in use by a running backup" in machines.refusal("staging", "--restore-if-empty")
     assert metrics_at(port)["kstore_backup_age_seconds"] < 30
     assert status_of(old, capfd)["backup"]["address"] == machines.address
+    assert re.search(
+        rf"backup in {machines.address}: \d+ s old", Kstore(capfd)("cluster", "status", "-b", old.bootstrap).out
+    )
     os.kill(backup := backup_process_of(old), signal.SIGSTOP)
     write(old, "lost")
     old.kill()
@@ -120,10 +124,12 @@ def test_same_command_brings_a_lost_machine_back(machines, minio, capfd):
     assert write(old, "refused") == KafkaError.POLICY_VIOLATION
     assert Kstore(capfd)("consume", "t", "-e", "-b", old.bootstrap).out.split() == ["saved", "lost"]
     assert (problems_of(old, capfd), metrics_at(port)["kstore_backup_replaced"]) == (["replaced-broker"], 1)
+    assert status_of(old, capfd)["exit"] == 4
     assert "give --backup an unused prefix" in old.log_text()
     for server in (old, new):
         server.stop()
-    assert (machines.values(), machines.values(point=1)) == (["saved", "later"], [])
+    assert machines.values() == ["saved", "later"]
+    assert machines.values(point=1) in ([], ["saved"])  # The old broker's points are kept.
 
 
 @extended
@@ -149,7 +155,7 @@ def test_only_a_broker_with_its_data_starts_without_the_store(machines, tmp_path
     server.start()
     assert write(server, "kept") is None
     wait_until(lambda: problems_of(server, capfd) == ["late-backup"], timeout=60, what="the problem")
-    assert status_of(server, capfd)["exit"] != 0
+    assert status_of(server, capfd)["exit"] == 3
     os.kill(server.pid, signal.SIGTERM)
     assert server.wait_for_end(120) == 1
     assert "may lack their last records" in server.log_tail(1)
