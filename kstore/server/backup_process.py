@@ -64,7 +64,7 @@ class BackupProcess:
     def __init__(self, config: ServerConfig) -> None:
         self.address = config.backup_address
         paths = list(dict.fromkeys(map(os.path.realpath, (config.metadata_dir, *config.log_dirs))))
-        is_empty = not os.path.isdir(f"{paths[0]}/{METADATA_PARTITION}")
+        is_empty = not any(os.path.isdir(f"{each}/{METADATA_PARTITION}") for each in paths)
         self._task = Task(self.address, paths, is_empty, config.restores_if_empty)
         self._directories: list[str] | None = None
         self._process: subprocess.Popen[bytes] | None = None

@@ -32,6 +32,7 @@ class Context(CoreContext):
         "on_users_changed",
         "quota_registry",
         "quotas",
+        "restore_id",
         "shares",
         "tiering",
         "transactions",
@@ -52,6 +53,8 @@ class Context(CoreContext):
     on_users_changed: Callable[[], None]
     quota_registry: QuotaRegistry
     quotas: ClientQuotas
+    # Tells a restored standalone broker from its original, which has the same cluster id. Otherwise empty.
+    restore_id: str
     shares: Shares
     # None without the address of a store.
     tiering: Tiering | None

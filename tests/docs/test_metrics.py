@@ -2,9 +2,11 @@
 
 import re
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from kstore.server.metrics.backup_metrics import backup_metrics
 from kstore.server.metrics.metrics_server import readiness
 from tests.fix_metrics import collect
 from tests.fix_tls import StartSecured
@@ -16,11 +18,10 @@ TEXT = (Path(__file__).parents[2] / "docs" / "reference" / "metrics.md").read_te
 def collected(start_secured: StartSecured, tiered) -> set[str]:
     """The names of the metrics that a broker can have."""
     tiered.directory = tiered.directory.with_name("tiered")
-    return {
-        f"{metric.name}_total" if metric.type == "counter" else metric.name
-        for broker in (start_secured(), tiered.start().broker)
-        for metric in broker.call(lambda app: collect(app.context, app.listeners))
-    } | {readiness(is_ready=True).name}
+    metrics = [readiness(is_ready=True), *backup_metrics(SimpleNamespace(age_s=0, replacement=None, failures=0))]
+    for broker in (start_secured(), tiered.start().broker):
+        metrics += broker.call(lambda app: collect(app.context, app.listeners))
+    return {f"{metric.name}_total" if metric.type == "counter" else metric.name for metric in metrics}
 
 
 def documented() -> set[str]:

@@ -9,8 +9,8 @@ from tests.docs.test_guarantees import names_in, references
 REPOSITORY = Path(__file__).resolve().parents[2]
 INTERNALS = REPOSITORY / "docs" / "internals"
 WITH_SOURCE = ("replication", "log-rules", "disks", "recovery")
-# Kafka's tiered storage has another design, and Kafka has no journal, so these rules name no source in it.
-WITHOUT_SOURCE = ("tiered-storage", "journal")
+# Kafka's tiered storage has another design, and Kafka has no journal or backup, so these rules name no source in it.
+WITHOUT_SOURCE = ("tiered-storage", "journal", "cluster-backup")
 PAGES = {name: (INTERNALS / f"{name}.md").read_text() + "\n" for name in (*WITH_SOURCE, *WITHOUT_SOURCE)}
 TEXT = "".join(PAGES.values())
 RULES = re.findall(r"^\*\*([a-z]+(?:-[a-z]+)+)\*\*: ", TEXT, re.MULTILINE)

@@ -17,6 +17,8 @@ from kstore.cli.terminal.places import ByTopic, Key, by_topic
 from kstore.cluster.tiered import KAFKAS_TOPIC
 from kstore.errors import OffsetOutOfRangeError
 from kstore.model import EARLIEST_LOCAL_TIMESTAMP, INTERNAL_TOPICS, READ_UNCOMMITTED, ZERO_UUID
+from kstore.operations.backups.points.continuity import NEW_PREFIX
+from kstore.protocol.messages.describe_cluster import DescribeClusterRequest
 from kstore.protocol.messages.fetch import FetchRequest
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
 from kstore.protocol.messages.metadata import MetadataRequest
@@ -41,12 +43,19 @@ class Leader(NamedTuple):
     broker: int
 
 
+def _restore_id_of(survey: Survey) -> str:
+    """Only a standalone kstore broker says that it has been restored."""
+    response = survey.ask_one(DescribeClusterRequest(), range(3)) if len(survey.brokers) == 1 else None
+    return "" if response is None else response.restore_id
+
+
 class Leaders:
     """Its methods raise RepeatError and CommandError. Their results lack the partitions in `given_up`."""
 
     def __init__(self, pool: Pool) -> None:
         self._pool = pool
         self.survey = Survey(pool, [])
+        self.restore_id = _restore_id_of(self.survey)
         self.partitions: dict[Key, Leader] = {}
         # Each with the reason.
         self.given_up: dict[Key, str] = {}
@@ -72,6 +81,8 @@ class Leaders:
         cluster_id, survey = self.survey.cluster_id, Survey(self._pool, [])
         if survey.cluster_id != cluster_id:
             raise CommandError(f"{self._pool.bootstrap} now leads to cluster {survey.cluster_id}, not to {cluster_id}")
+        if _restore_id_of(survey) not in ("", self.restore_id):
+            raise CommandError(f"{self._pool.bootstrap} now leads to a restored copy of the cluster. {NEW_PREFIX}")
         self.survey, found = survey, dict[Key, Leader]()
         responses = survey.ask_all(MetadataRequest(topics=None, allow_auto_topic_creation=False), METADATA_VERSIONS)
         if not responses:

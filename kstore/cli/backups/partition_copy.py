@@ -50,13 +50,17 @@ class PartitionCopy:
 
     def load(self, entry: LogEntry, files: Mapping[str, File], read_ms: int) -> None:
         """Continues the copy in a point, unless that is of an earlier topic. `files` are by their last names."""
-        if entry.fetched is None or files[PARTITION_METADATA].version != version_of(self._metadata):
+        if entry.fetched is None or not self.is_of(files[PARTITION_METADATA]):
             return
         self._metadata_file, self.start_offset, self.read_ms = files[PARTITION_METADATA], entry.start_offset, read_ms
         self.leader_epoch, producers, self.gaps_end, self.renewed_ms, self.missed_offsets = entry.fetched
         self.open_producers = dict(producers)
         self.segments = {offset_of(name): file for name, file in sorted(files.items()) if file.version == FETCHED}
         self.end_offset = max((each.next_offset for each in self.segments.values()), default=entry.start_offset)
+
+    def is_of(self, metadata: File) -> bool:
+        """True if a point's `partition.metadata` has the topic id of this copy."""
+        return metadata.version == version_of(self._metadata)
 
     def take_over(self, successor: PartitionCopy) -> None:
         self.segments, self.open_producers, self.successor = successor.segments, successor.open_producers, None

@@ -23,17 +23,18 @@ from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.common.rate_limited_logger import RateLimitedLogger
 from kstore.errors import BackupError
 from kstore.log.dirs.meta_properties import MetaProperties
-from kstore.log.file_table import META_PROPERTIES
+from kstore.log.file_table import META_PROPERTIES, PARTITION_METADATA
 from kstore.log.storage.directory import LOG_SUFFIX, file_name
 from kstore.model import (
     EARLIEST_LOCAL_TIMESTAMP,
     EARLIEST_TIMESTAMP,
     GROUPS_TOPIC,
+    INTERNAL_TOPICS,
     LATEST_TIMESTAMP,
     SHARE_GROUPS_TOPIC,
     TRANSACTIONS_TOPIC,
 )
-from kstore.operations.backups.points.continuity import OVER_THE_NETWORK
+from kstore.operations.backups.points.continuity import AFTER_RESTORE, OVER_THE_NETWORK
 from kstore.operations.backups.points.layout import File, LogEntry, State, used_bytes
 from kstore.operations.backups.points.running import Captured, Order
 from kstore.operations.backups.points.small_files import send_small_file
@@ -78,13 +79,15 @@ class Cluster:
         self._uncut_since_s: float | None = None
         self._new_bytes = 0
 
-    def identify(self) -> tuple[str, str]:
-        """A restored broker keeps the id, so the identity also says that this is the cluster itself."""
-        survey = self._leaders.survey
-        return (
-            f"cluster {survey.cluster_id} {OVER_THE_NETWORK}",
-            f"{survey.pool.bootstrap:.200} on {os.uname().nodename}",
-        )
+    def identify(self, known: str) -> tuple[str, str]:
+        """A restored broker keeps the cluster id. It keeps its `known` identity when it grows into a cluster."""
+        survey, restore_id = self._leaders.survey, self._leaders.restore_id
+        identity = f"cluster {survey.cluster_id} {OVER_THE_NETWORK}"
+        if restore_id:
+            identity = f"{identity} {AFTER_RESTORE} {restore_id}"
+        elif known.startswith(identity) and len(survey.brokers) > 1:
+            identity = known
+        return identity, f"{survey.pool.bootstrap:.200} on {os.uname().nodename}"
 
     def capture(self, order: Order) -> Captured:
         self._order, self._began_s = order, monotonic()
@@ -135,6 +138,7 @@ class Cluster:
         leaders, copies = self._leaders, self._copies
         self._starts = self._read_starts()
         self._follow_topics(self._starts)
+        self._check_not_wiped()
         self._check_continued()
         self._tend()
         self._decisions.begin()
@@ -189,6 +193,19 @@ class Cluster:
             rarely.log(copy.key, logging.WARNING, line, copy.name, copy.end_offset, start_offset - 1)
         copy.clear(start_offset, self._order.now_ms)
 
+    def _check_not_wiped(self) -> None:
+        """A cluster whose id is configured keeps it when it loses its disks. Raises PermanentError."""
+        old = self._order.old
+        stored = {name: old.files[f"{name}/{PARTITION_METADATA}"] for name, each in old.logs.items() if each.fetched}
+        kept = {each.name for each in self._copies.values() if each.name in stored and each.is_of(stored[each.name])}
+        has_lost_internal_topic = any(name.rpartition("-")[0] in INTERNAL_TOPICS for name in stored.keys() - kept)
+        if stored and not self._accepts_losses and (has_lost_internal_topic or not kept):
+            raise PermanentError(
+                f"the cluster lacks {'an internal topic' if kept else 'all topics'} of {self._order.address}, so it may"
+                " have lost its disks, and the backup was not changed. Restore it, or name a new prefix. If the topics"
+                " were deleted on purpose, run `kstore cluster backup --accept-loss` once"
+            )
+
     def _check_continued(self) -> None:
         """A new leader may lack the last records, and have others at their offsets (KIP-320)."""
         leaders, lagging = self._leaders, self._order.old.lagging
@@ -228,7 +245,8 @@ class Cluster:
     def _tend(self) -> None:
         copies, leaders = self._copies, self._leaders
         compacted = {key for key, each in copies.items() if self._definitions.is_compacted(key[0])}
-        if compacted and (self._sized_s is None or monotonic() - self._sized_s >= SIZES_S):
+        every_s = min(SIZES_S, self._order.old.keep_ms / 1000 / 8)
+        if compacted and (self._sized_s is None or monotonic() - self._sized_s >= every_s):
             self._sized_s, sizes = monotonic(), leaders.sizes()
             for key in filter(leaders.is_served, compacted):
                 self._tending.renew_if_due(copies[key], sizes.get(key))

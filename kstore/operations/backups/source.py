@@ -146,8 +146,11 @@ class Source:
             content.small_files |= _read_files(root, ROOT_FILES)
         return content
 
-    def check_complete(self, content: Content, cluster: ClusterImage) -> None:
-        """Raises BackupError, or ChangedError if a partition or the end of the metadata log is missing."""
+    def check_complete(self, content: Content, cluster: ClusterImage, behind: Mapping[str, str] = {}) -> None:
+        """Raises BackupError, or ChangedError if a partition or the end of the metadata log is missing.
+
+        A missing partition that is already `behind`, for example on a failed disk, is noted as unavailable instead.
+        """
         assert self.owner is not None
         try:
             check_for_damage(content.logs[0].path, needs_flushed_end=True)
@@ -165,7 +168,9 @@ class Source:
                 if tuple(partition.replicas) != (self.owner.node_id,):
                     raise BackupError(f"{name} has replicas on other brokers: {CLUSTER_ADVICE}")
                 if name not in names and content.metadata_end is None:
-                    raise self._missing(name)
+                    if str(name) not in behind:
+                        raise self._missing(name)
+                    content.unavailable[name] = behind[str(name)]
 
     def _missing(self, name: TopicPartition) -> ChangedError:
         """The partition may also be one that is being created or deleted."""

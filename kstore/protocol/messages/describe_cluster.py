@@ -61,4 +61,5 @@ class DescribeClusterResponse(Message, api_key=Api.DESCRIBE_CLUSTER, versions="0
             unarchived_age_ms          int64                    0+  tag 10001 0+ = -1
         backup_address                 string                   0+  tag 10006 0+
         backup_age_ms                  int64                    0+  tag 10007 0+ = -1
+        restore_id                     string                   0+  tag 10008 0+
     """

@@ -31,6 +31,7 @@ def handle(context: Context, request: Request) -> object:
         answer = DescribeClusterResponse(
             endpoint_type=BROKERS,
             cluster_id=context.cluster_id,
+            restore_id=context.restore_id,
             controller_id=context.backend.controller_id,
             brokers=[
                 DescribeClusterResponse.DescribeClusterBroker(

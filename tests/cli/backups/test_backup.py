@@ -9,6 +9,7 @@ import pytest
 import kstore as library
 from kstore.cli.backups import leaders, partition_copy, source, tending
 from kstore.cli.exports import reading
+from kstore.log.file_table import BACKUP_FILE
 from kstore.operations.backups.points import lease, running
 from tests.cli.exports.sites import WITH_ACLS, numbered, saved
 from tests.cli.exports.test_kafka import SHARE_STATE, populate
@@ -238,7 +239,7 @@ def test_lost_tail_is_reported_until_it_is_accepted(scene, served, tmp_path):
     scene.back_up(old)
     port = old.broker.port
     old.broker.close()
-    shutil.copytree(tmp_path / "earlier", tmp_path / "returned")
+    shutil.copytree(tmp_path / "earlier", tmp_path / "returned", ignore=shutil.ignore_patterns(BACKUP_FILE))
     old = served("returned", listeners=f"PLAINTEXT://127.0.0.1:{port}")
     old.write("t", numbered(5, 100))
     old.write("other", numbered(2))
@@ -302,6 +303,30 @@ def test_missing_permissions_are_reported(scene, start):
     assert "t-0 is behind (this user lacks the permission Read" in scene.back_up(old, status=1).err
     old.run("acls add --user alice --operation Read --topic hidden")
     assert "may not describe hidden" in scene.back_up(old, status=1).err
+
+
+def test_restored_copy_needs_a_prefix_of_its_own(scene, old):
+    for name in ("orders", "payments"):
+        old.create(name)
+        old.write(name, numbered(3))
+    scene.back_up(old)
+    copy = scene.restore("--topic", "orders")
+    assert "name a new prefix" in scene.back_up(copy, status=1).err
+    assert scene.history.sequences() == [1]
+    copy.run("cluster backup", f"{scene.address}-of-copy")
+
+
+def test_cluster_that_has_lost_its_disks_does_not_displace_its_points(scene, served, tmp_path):
+    (old := served()).create("t")
+    old.write("t", numbered(3))
+    scene.back_up(old)
+    (tmp_path / "wiped").mkdir()
+    shutil.copy(tmp_path / "source" / "meta.properties", tmp_path / "wiped")
+    (wiped := served("wiped")).create("t")
+    assert "lacks all topics" in scene.back_up(wiped, status=1).err
+    assert scene.restore().read("t") == numbered(3)
+    scene.back_up(wiped, "--accept-loss")
+    assert scene.restore().read("t") == []
 
 
 def test_restored_broker_takes_the_backup_over_from_its_cluster(scene, old, monkeypatch):

@@ -157,7 +157,7 @@ class World:
 class SimulatedLeaders(Leaders):
     def __init__(self, world):
         self.world, self.partitions, self.given_up, self._failing_since_s = world, {}, {}, {}
-        self.survey = SimpleNamespace(cluster_id="simulated")
+        self.survey, self.restore_id = SimpleNamespace(cluster_id="simulated"), ""
 
     def _in_turn(self, keys):
         """Most reads follow each other at once, and a few are delayed for several transactions."""

@@ -44,8 +44,10 @@ def fill_empty_directory(task: Task) -> None:
     if not history.sequences():
         if current.sequence:
             raise BackupError(f"{history.address} has lost its points: look for them, or name an unused prefix")
+        history.require_unused()
         if current.holder:
             lease.watch(0)
+        logger.info("%s has no backup yet, so the broker starts empty", history.address)
         return
     if not task.may_restore:
         raise BackupError(
@@ -54,7 +56,10 @@ def fill_empty_directory(task: Task) -> None:
         )
     for path in task.directories[1:]:
         if (name := first_stored_name(path)) is not None:
-            raise BackupError(f"{path} still has {name}, and a restore replaces all log directories: move it away")
+            raise BackupError(
+                f"{path} still has {name}, but a restore replaces all log directories. If the disk of {home} is not"
+                f" mounted, mount it. If it is lost, move the content of {path} elsewhere"
+            )
     logger.info("%s is empty, so %s is restored, unless its broker is still running", home, history.address)
     result = restore(task.address, home, take_over=True)
     logger.info("restored %s, as of %s", size_text(result.restored_bytes), timestamp_text(result.timestamp_ms))

@@ -1,7 +1,7 @@
 """The directories of a log, a store or a standalone broker, as the source of points."""
 
 import os
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from time import monotonic
 
 from kstore.cluster.metadata_log.metadata_load import read_image
@@ -27,7 +27,7 @@ class Directories:
         self._is_checked = False
         self._failing_since_s: dict[str, float] = {}
 
-    def identify(self) -> tuple[str, str]:
+    def identify(self, known: str) -> tuple[str, str]:
         if not self._is_checked:
             Source(self.roots)  # It names a wrong directory before the store is changed.
             keep_identity(self.roots)
@@ -39,7 +39,7 @@ class Directories:
         source = Source(self.roots)
         with Pins((), self._pins) as pins:
             content = source.pin(pins)
-            self._check_complete(source, content)
+            self._check_complete(source, content, order.old.lagging)
             capture = Capture(content, order.old)
             if order.is_continued:
                 capture.check_continued(order.address)
@@ -52,14 +52,16 @@ class Directories:
                 raise ChangedError(new.lagging[name])
         return Captured(new, capture.unchanged_bytes)
 
-    def _check_complete(self, source: Source, content: Content) -> None:
+    def _check_complete(self, source: Source, content: Content, behind: Mapping[str, str]) -> None:
         if not content.logs:
             content.require_all()
         metadata = content.logs[0]
         version = [each.version for each in metadata.pins], [log.name for log in content.logs]
-        if metadata.name == METADATA_PARTITION and version != self._checked_metadata:
+        # A running broker names its offline partitions. Without it, only the metadata shows what is missing.
+        is_checked = version == self._checked_metadata and content.metadata_end is not None
+        if metadata.name == METADATA_PARTITION and not is_checked:
             try:
-                source.check_complete(content, read_image(metadata.path))
+                source.check_complete(content, read_image(metadata.path), behind)
             except CorruptRecordError as error:  # The broker may be changing the log.
                 raise ChangedError(str(error), patience_s=1) from error
             self._checked_metadata = version

@@ -51,6 +51,11 @@ class History:
                 raise BackupError(f"{os.path.dirname(path)} does not exist: create it, or mount its disk")
         self.store.prepare()
 
+    def require_unused(self) -> None:
+        """For an address without points. It may be the parent of the intended one."""
+        if others := set(self.store.list_folders("")) - {POINTS, DATA}:
+            raise BackupError(f"{self.address} contains {min(others)}, and is not a backup: name an unused prefix")
+
     def sequences(self) -> list[int]:
         """Those of the points, in ascending order."""
         return [int(each.name) for each in self._objects(POINTS) if each.name.isdecimal()]

@@ -26,7 +26,6 @@ from kstore.operations.backups.points.download import Download
 from kstore.operations.backups.points.history import History
 from kstore.operations.backups.points.layout import (
     DATA,
-    POINTS,
     Chain,
     Current,
     DamagedObjectError,
@@ -97,8 +96,11 @@ class Captured(NamedTuple):
 class PointSource(Protocol):
     """Its methods raise KstoreError and OSError, and ChangedError if the attempt is to be repeated."""
 
-    def identify(self) -> tuple[str, str]:
-        """Returns the identity of the source, and a name for its place, in which a copy of the source differs."""
+    def identify(self, known: str) -> tuple[str, str]:
+        """Returns the identity of the source, and a name for its place, in which a copy of the source differs.
+
+        `known` is the identity in the newest point.
+        """
 
     def capture(self, order: Order) -> Captured:
         """Gives the bytes that the store lacks to the packer, and returns the content of the next point."""
@@ -253,8 +255,8 @@ class Run:
         """Finds the newest point that can be read."""
         history = self._history
         sequences = history.sequences()
-        if not sequences and (others := set(history.store.list_folders("")) - {POINTS, DATA}):
-            raise BackupError(f"{history.address} contains {min(others)}, and is not a backup: name an unused prefix")
+        if not sequences:
+            history.require_unused()
         # The first removal also takes the packs of failed attempts at the first point.
         self._audited_s, self._may_have_leftovers = -math.inf, not sequences
         self._header, state = Header(0, 0, 0, 0, 0), State("", DEFAULT_KEEP_MS, (), {}, {}, {})
@@ -310,8 +312,8 @@ class Run:
 
     def claim(self) -> str:
         """Returns the identity of the source, when the backup is its own. Raises OtherSourceError and InUseError."""
-        identity, holder = self._source.identify()
         old = self._newest()
+        identity, holder = self._source.identify(old.source)
         if not self._lease.is_held(identity):
             self._lease.acquire(identity, holder, old.source, self._sequence, keeps_running=self._keeps_running)
         return identity

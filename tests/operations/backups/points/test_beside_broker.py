@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -15,6 +16,7 @@ from confluent_kafka import KafkaError, Producer
 
 import kstore
 from kstore.errors import ConfigError
+from kstore.operations.backups.points.history import History
 from kstore.server.config.environment.loading import config_from_environment
 from kstore.server.config.server_config import ServerConfig
 from tests.cli.run import Kstore
@@ -43,6 +45,10 @@ class Machines:
         assert server.wait_for_end(120) == 1
         assert not (server.log_directory / "__cluster_metadata-0").exists()
         return server.log_tail(1)
+
+    def is_incomplete(self):
+        history = History(self.address, endpoint=None, region=None)
+        return bool(history.read_state(history.sequences()[-1])[1].lagging)
 
     def values(self, **options):
         """Those of the newest point."""
@@ -168,6 +174,26 @@ def test_unreachable_store_is_not_an_empty_one(machines, minio, monkeypatch):
     assert "missing-bucket" in machines.refusal("new", "--restore-if-empty")
     monkeypatch.setenv("AWS_ENDPOINT_URL", f"http://127.0.0.1:{free_port()}")
     assert "does not start" in machines.refusal("new", "--restore-if-empty")
+
+
+@extended
+def test_offline_partition_stays_behind_in_the_last_point(machines):
+    server = machines.started("old", "--create-topic", "t")
+    write(server, "saved")
+    server.stop()
+    shutil.rmtree(server.log_directory / "t-0")
+    server.start()
+    wait_until(machines.is_incomplete, timeout=60, what="an incomplete point", interval=0.5)
+    os.kill(server.pid, signal.SIGTERM)
+    assert server.wait_for_end(120) == 1
+    assert (machines.is_incomplete(), machines.values(incomplete=True)) == (True, ["saved"])
+
+
+@extended
+def test_parent_of_a_backup_is_no_empty_address(machines, tmp_path):
+    (tmp_path / "bucket" / "shop").mkdir(parents=True)
+    (tmp_path / "bucket" / "shop" / "current").touch()
+    assert "contains shop, and is not a backup" in machines.refusal("new", "--restore-if-empty")
 
 
 @extended
