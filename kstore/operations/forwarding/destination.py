@@ -324,6 +324,8 @@ class Destination:
                 self._write_position(producer, position)
         except KafkaException as error:
             raise self._explained(error.args[0]) from None
+        except SystemError as error:  # confluent-kafka calls `on_delivery` while it raises a fatal error.
+            raise AttemptFailedError(f"the producer has failed: {error.__cause__}") from error
         self._warn_of_age(portion.records, now_ms=self._delivered[self._position_topic, 0].timestamp()[1])
         self._clients.wait(producer, producer.commit_transaction)
         self._is_in_transaction = False

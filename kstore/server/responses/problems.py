@@ -9,6 +9,7 @@ from kstore.coordinator.share_state.state import Range, ShareKey
 from kstore.log.dirs.kept_space import kept_space
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.health import State
+from kstore.model import TopicPartition
 from kstore.protocol.messages.describe_cluster import DescribeClusterResponse
 from kstore.protocol.problem_kinds import ProblemKind
 from kstore.replica.partition import Partition
@@ -139,11 +140,16 @@ def _of_share_groups(context: Context) -> Iterator[Problem]:
 
 def _of_failing_records(context: Context, key: ShareKey, failing: list[Range]) -> Iterator[Problem]:
     """The share coordinator reports these, because a leader forgets a group that has no members."""
-    if failing and (topic := context.topics.name_of(key.topic_id)) is not None:
-        count = sum(each.last_offset + 1 - each.first_offset for each in failing)
+    if (topic := context.topics.name_of(key.topic_id)) is None:
+        return
+    # The state learns of deleted records only from a member's next fetch.
+    stored = context.replicas.logs.logs.get(TopicPartition(topic, key.partition))
+    start = 0 if stored is None else stored.log_start_offset
+    if failing := [each for each in failing if each.last_offset >= start]:
+        count = sum(each.last_offset + 1 - max(each.first_offset, start) for each in failing)
         reason = f"it has been delivered {failing[0].delivery_count} times"
         reason += f", and is the first of {count} such records" if count > 1 else ""
-        yield _held_record(key.group_id, topic, key.partition, failing[0].first_offset, reason)
+        yield _held_record(key.group_id, topic, key.partition, max(failing[0].first_offset, start), reason)
 
 
 def _held_record(group_id: str, topic: str, index: int, offset: int, reason: str) -> Problem:

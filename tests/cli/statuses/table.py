@@ -240,7 +240,12 @@ CLUSTER = [
         prints="no replicas",
         changes=has_moved([2, 2]),
     ),
-    asks("cluster backup {store}", "Fetch", prints="partitions", changes=lambda _: Path("store/points").exists()),
+    asks(
+        "cluster backup {store}",
+        "Fetch",
+        prints="1 partition",
+        changes=lambda _: any(each.stat().st_size > 50_000 for each in Path().glob("store/data/*")),
+    ),
     asks(
         "cluster export saved --records orders",
         "Fetch",

@@ -221,6 +221,21 @@ def test_state_behind_a_failing_record_stays_small_and_survives_a_restart(start_
     assert (queue.offsets(), held(broker)) == ({0: (6002, 0)}, [])
 
 
+def test_deleted_record_is_no_problem(start_broker, new_queue, kstore):
+    broker = start_broker(overrides=SAFE, clock=ManualClock())
+    queue = new_queue(broker.port)
+    queue.produce(1)
+    member = queue.member()
+    member.take()
+    member.acknowledge((0, 0, RELEASE))
+    later(broker, queue, 100)
+    fail(broker, queue, member, 5)
+    member.leave()
+    wait(lambda: held(broker))
+    assert kstore("topics", "empty", queue.name, "--yes", "-b", f"127.0.0.1:{broker.port}").status == 0
+    wait(lambda: not held(broker))
+
+
 def test_small_fetch_locks_and_gets_only_its_part_of_a_batch(broker, new_queue):
     queue = new_queue(broker.port)
     queue.produce(1000, value=bytes(100))

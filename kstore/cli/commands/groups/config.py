@@ -20,6 +20,8 @@ COLUMNS = (Column("KEY", "key"), Column("SOURCE", "source"), Column("VALUE", "va
 DEAD_LETTER_TOPIC, COPIES = "errors.deadletterqueue.topic.name", "errors.deadletterqueue.copy.record.enable"
 PREFIX, USUAL_PREFIX = "errors.deadletterqueue.topic.name.prefix", "dlq."
 TAKES_LETTERS = {"errors.deadletterqueue.group.enable": "true"}
+# A letter should have room for its copy even if the job's topic allows large records.
+LARGE_LETTERS = {"max.message.bytes": str(64 << 20)}
 EXAMPLES = """
 kstore groups config workers                                            shows all its keys
 kstore groups config workers --set share.record.lock.duration.ms=30m    for jobs of up to half an hour
@@ -114,7 +116,7 @@ def _prepare_topic(client: ClusterClient, topic: str) -> None:
 
     try:
         try:
-            create_topic(client, topic, -1, -1, TAKES_LETTERS)
+            create_topic(client, topic, -1, -1, TAKES_LETTERS | LARGE_LETTERS)
         except TopicExistsError:
             alter_topics(client, {topic: TAKES_LETTERS})
     except CommandError as error:

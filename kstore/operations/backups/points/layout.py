@@ -122,7 +122,7 @@ class Current(NamedTuple):
     # The last long gap between two such times. The backup was stopped, or the clock has jumped ahead.
     gap_start_ms: int = 0
     gap_end_ms: int = 0
-    # The only source that may add points, and the place of its running backup (rule one-writer).
+    # The only source that may add points, and the place of its running backup (backup-format.md).
     source: str = ""
     holder: str = ""
     # It differs in each write.

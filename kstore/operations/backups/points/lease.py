@@ -1,4 +1,4 @@
-"""The object `current`, which says who may add points, and shows that its backup is running (rule one-writer).
+"""The object `current`, which says who may add points, and shows that its backup is running (backup-format.md).
 
 A running backup rewrites it whenever it has added no point for a few seconds. Another one does not compare clocks, but
 watches whether this object changes, or a point is added.

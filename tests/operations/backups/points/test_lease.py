@@ -1,4 +1,4 @@
-"""Only one source adds points, and no copy takes the backup from a running one (rule one-writer)."""
+"""Only one source adds points, and no copy takes the backup from a running one (backup-format.md)."""
 
 import shutil
 import threading
