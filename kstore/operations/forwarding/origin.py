@@ -27,6 +27,7 @@ from kstore.errors import (
 from kstore.log.dirs.contents import has_partition
 from kstore.log.dirs.meta_properties import read_meta_properties
 from kstore.log.file_table import STAMP_FILE
+from kstore.log.log_id import read_log_id
 from kstore.log.segment.end_verdict import Writer
 from kstore.log.stored_end import sync_tail, writer_of
 from kstore.operations.forwarding.position import Position
@@ -109,6 +110,9 @@ class Origin(ExitStack):
             except OffsetOutOfRangeError:
                 advice = reset_advice(self._log.start_offset, "send only the records on this disk")
                 raise ForwardError(f"the oldest records of {self.path} are in an archive. {advice}") from None
+            # No position is its own yet, unless release 0.9 may have written one, which used the id of the log.
+            if self._note.read() is None and self.sender_id != read_log_id(self.path):
+                self._note.write(())
             self._cursor.reset()
 
     def resume(self, position: Position | None, destination: str, *, is_named: bool) -> Position:
@@ -139,14 +143,21 @@ class Origin(ExitStack):
         return position
 
     def is_foreign(self, position: Position) -> bool:
-        """True unless this forwarder has written the position, or its log has the very record that was sent last."""
+        """True unless this forwarder has written the position.
+
+        Release 0.9 and a full disk leave no note. Only then the last record decides, which a clone may have too.
+        """
         place, own = position.place, self._cursor._committed().place
         if position.log_id != self.sender_id:
             return True
-        if place == own or self._note.has(place):
+        if place == own:
             return False
+        noted = self._note.read()
+        return not self._has_record_of(place) if noted is None else place not in noted
+
+    def _has_record_of(self, place: Place) -> bool:
         record = readable_at(self._log._source, place.record_offset)
-        return record is None or checksum_of(record) != place.record_checksum
+        return record is not None and checksum_of(record) == place.record_checksum
 
     def _foreign_error(self, position: Position, destination: str, is_named: bool) -> ForwardError:
         offset = self._safe_offset()
@@ -158,6 +169,9 @@ class Origin(ExitStack):
                 " log is a clone of one that another device forwards, or it was restored from an older copy"
             )
         advice = reset_advice(offset, "continue with the records that this copy has not sent")
+        if position.log_id == self.sender_id and self._has_record_of(position.place):
+            sent = position.place.offset
+            advice += f". If it was restored from the log that has sent them, reset to {sent} instead"
         if is_named:
             advice = (
                 "If both are in use, as on clones of one image, give this one another --name, also for the following"

@@ -70,11 +70,11 @@ class SendingNote:
         self._path = cursor_path + SENDING_SUFFIX
         self._is_named = False
 
-    def has(self, place: Place) -> bool:
-        """Raises OSError."""
+    def read(self) -> list[Place] | None:
+        """None if there is no note. Raises OSError."""
         with suppress(ValueError, TypeError):
-            return list(place) in json.loads(read_file(self._path) or b"")
-        return False
+            return [Place(*each) for each in json.loads(read_file(self._path) or b"")]
+        return None
 
     def write(self, places: Sequence[Place]) -> None:
         """A full disk must not stop the forwarder that frees it. Raises OSError."""
@@ -88,3 +88,6 @@ class SendingNote:
         except OSError as error:
             if error.errno not in NO_SPACE:
                 raise
+            self._is_named = False
+            with suppress(OSError):  # An outdated note would deny the position of this transaction.
+                os.unlink(self._path)

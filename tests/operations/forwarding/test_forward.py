@@ -18,6 +18,7 @@ from kstore.cli.main import main
 from kstore.embedded.reading.cursor_file import Place
 from kstore.log.dirs.meta_properties import MetaProperties, write_meta_properties
 from kstore.log.log_id import read_log_id
+from kstore.log.storage.directory import SENDING_SUFFIX
 from kstore.operations.forwarding import pace
 from kstore.operations.forwarding.origin import Portion
 from kstore.operations.forwarding.position import MAX_LANDMARKS, Landmark, Position, parse_position
@@ -132,8 +133,8 @@ def test_copy_of_a_log_on_another_machine_repeats_no_record(log, tmp_path, kstor
     fill(log, 3000)
     kstore.backup(tmp_path / "gateway", tmp_path / "clone")
     with ThreadPoolExecutor() as threads:
-        for running in [threads.submit(forward, tmp_path / name, kstore_broker) for name in ("gateway", "clone")]:
-            running.result()
+        runs = [threads.submit(forward, tmp_path / name, kstore_broker) for name in ("gateway", "clone")]
+    assert all("is a clone" in str(each.exception()) for each in runs if each.exception())
     assert values(kstore_broker) == values_of(log)
 
 
@@ -337,6 +338,34 @@ def test_clones_of_a_forwarded_image_send_each_record_once_after_the_advice(tmp_
         expected += write(tmp_path / device, "k", f"{device} again")
         assert forward(tmp_path / device, kstore_broker, name=names[device]) == 1
     assert values(kstore_broker) == expected
+
+
+@extended
+@pytest.mark.parametrize("step", ["forward", "backup"])
+def test_clone_that_ends_with_the_same_record_skips_none(tmp_path, kstore_broker, step):
+    write(image := tmp_path / "image", "")
+    forward(image, kstore_broker) if step == "forward" else kstore.backup(image, tmp_path / "backup")
+    for name in "ab":
+        shutil.copytree(image, tmp_path / name)
+        with open_log(tmp_path / name) as log:
+            log.append(name)
+            log.append("end", timestamp_ms=1000)
+    forward(tmp_path / "a", kstore_broker)
+    assert follow_advice(tmp_path / "b", kstore_broker, "a clone.*restored.*reset to 2 instead") == 0
+    forward(tmp_path / "b", kstore_broker)
+    assert values(kstore_broker) == [b"a", b"end", b"b", b"end"]
+
+
+@extended
+def test_crash_of_a_release_without_notes_needs_no_help(tmp_path, kstore_broker):
+    write(path := tmp_path / "gateway", "a")
+    forward(path, kstore_broker)
+    stored = (cursor := path / "log-0" / f"forward-{TOPIC}.cursor").read_bytes()
+    write(path, "b")
+    forward(path, kstore_broker)
+    cursor.write_bytes(stored)
+    cursor.with_name(cursor.name + SENDING_SUFFIX).unlink()
+    assert forward(path, kstore_broker) == 0
 
 
 @extended
