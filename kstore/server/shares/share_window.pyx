@@ -399,9 +399,9 @@ cdef class ShareWindow:
         self.deliveries.apply_all(acquired)
         cdef bint is_trimmed = demand.is_exact and self.passes_failures
         if aborted:
-            self.archive_aborted(batches, aborted)
+            self.archive_aborted(batches, aborted, acquired)
         if is_trimmed:
-            self.archive_compacted(data)
+            self.archive_compacted(data, acquired)
         if aborted or is_trimmed:
             acquired = self.unfinished_in(acquired)
         if not batches.has_records_in(acquired):
@@ -523,7 +523,7 @@ cdef class ShareWindow:
         acquired += units
         return units
 
-    cdef int archive_aborted(self, Batches batches, list aborted) except -1:
+    cdef int archive_aborted(self, Batches batches, list aborted, list acquired) except -1:
         cdef BatchHeader header
         cdef dict ends = {}  # producer id -> the marker of its last aborted transaction that has begun
         cdef list ahead = sorted([(txn.first_offset, txn.last_offset, txn.producer_id) for txn in aborted])[::-1]
@@ -533,26 +533,30 @@ cdef class ShareWindow:
                 ends[producer_id] = marker_offset
             is_data = header.attributes & (KS_TRANSACTIONAL | KS_CONTROL) == KS_TRANSACTIONAL
             if is_data and header.base_offset < ends.get(header.producer_id, -1):
-                self.archive_absent(header.base_offset, header.last_offset + 1)
+                self.archive_absent(header.base_offset, header.last_offset + 1, acquired)
         return 0
 
-    cdef int archive_compacted(self, bytes data) except -1:
+    cdef int archive_compacted(self, bytes data, list acquired) except -1:
         """Archives the offsets that these batches have lost, because a small fetch could otherwise get only those."""
         cdef int64_t offset
         for batch in iter_batches(data):
             if batch.count < batch.next_offset - batch.base_offset:
                 offset = batch.base_offset
                 for record in batch.records():
-                    self.archive_absent(offset, record.offset)
+                    self.archive_absent(offset, record.offset, acquired)
                     offset = record.offset + 1
-                self.archive_absent(offset, batch.next_offset)
+                self.archive_absent(offset, batch.next_offset, acquired)
         return 0
 
-    cdef int archive_absent(self, int64_t offset, int64_t end_offset) except -1:
-        if offset < end_offset:
-            self.archive(offset, end_offset - 1, ACQUIRED)
-            self.archive(offset, end_offset - 1, AVAILABLE)
-        return 0
+    cdef int archive_absent(self, int64_t offset, int64_t end_offset, list acquired) except -1:
+        """Offsets that an earlier fetch has acquired stay locked, because its member will acknowledge them."""
+        cdef Change change
+        if offset >= end_offset:
+            return 0
+        for change in acquired:
+            if offset <= change.last_offset and change.first_offset < end_offset:
+                self.archive(max(offset, change.first_offset), min(end_offset - 1, change.last_offset), ACQUIRED)
+        return self.archive(offset, end_offset - 1, AVAILABLE)
 
     cdef list unfinished_in(self, list acquired):
         cdef Change change

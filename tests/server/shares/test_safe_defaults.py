@@ -256,6 +256,23 @@ def test_small_fetch_gets_no_offset_that_compaction_has_emptied(start_broker, ne
     assert [member.take(max_records=1) for _ in range(3)] == [[(1, 1, 1)], [(4, 4, 1)], [(6, 6, 1)]]
 
 
+@pytest.mark.parametrize("is_same_member", [False, True])
+def test_small_fetch_leaves_the_emptied_offsets_of_an_earlier_fetch(start_broker, new_queue, tmp_path, is_same_member):
+    with LogStore.open(tmp_path / "data") as store:
+        store.create("jobs", cleanup_policy="compact")
+        (log := store.log("jobs")).extend([Message("job", key=key) for key in "abbcc"])
+        log.compact()
+    broker = start_broker(overrides=SAFE, clock=ManualClock())
+    queue = new_queue(broker.port, "jobs", topic_id=broker.call(lambda app: app.context.topics.image.topics["jobs"].id))
+    large = queue.member("large")
+    small = large if is_same_member else queue.member("small")
+    assert large.take() == [(0, 4, 1)]
+    assert large.acknowledge((0, 0, RELEASE)) == "NONE"
+    later(broker, queue, LONGEST_DELAY_MS)
+    assert small.take(max_records=1) == [(0, 0, 2)]
+    assert large.acknowledge((1, 4, ACCEPT)) == "NONE"
+
+
 def test_long_job_keeps_its_lock_and_its_connection_but_a_silent_member_does_not(start_broker, new_queue, monkeypatch):
     monkeypatch.setattr(silent_members, "CHECK_INTERVAL_S", 0.01)
     broker = start_broker(overrides=SAFE, clock=(clock := ManualClock()))
