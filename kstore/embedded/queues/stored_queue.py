@@ -180,7 +180,14 @@ class StoredQueue(ChangeFile):
         return offset >= self.deliveries.end_offset or self.deliveries.status_of(offset) is not None
 
     def _unfinished_runs(self) -> list[Change]:
-        return [self.run_entry(offset, series) for offset, series in self.runs.items() if self.awaits(offset)]
+        """A missed run, whose series has the complement, is unfinished until that series has a later one."""
+        runs = sorted(self.runs.items())
+        last_runs = {max(series, ~series): offset for offset, series in runs}
+        return [
+            self.run_entry(offset, series)
+            for offset, series in runs
+            if self.awaits(offset) or (series < 0 and last_runs[~series] == offset)
+        ]
 
     def _sealed_end(self) -> int:
         """The end of the records that a compaction may have reached, even if it is still running."""

@@ -185,6 +185,17 @@ def test_runs_that_retention_has_deleted_run_once_after_the_pause(log, has_read_
     assert (sorted(log[offset].value for offset in done), queue.counts().delayed) == ([b"backup", b"report"], 2)
 
 
+def test_snapshot_keeps_a_missed_run_until_its_series_continues(log):
+    start_worker(log).close()
+    pause_beyond_retention(log)
+    other = log.queue("jobs")
+    assert drain(other) == []
+    other._file.run(other._file.compact)
+    assert drain(start_worker(log)) == [1]
+    other._file.run(other._file.compact)
+    assert list(start_worker(log)._file.runs) == [2]
+
+
 def test_deleted_job_among_runs_is_still_an_error(log):
     start_worker(log).close()
     log.append("invoice")
