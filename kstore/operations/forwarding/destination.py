@@ -226,9 +226,11 @@ class Destination:
 
     def check_losses(self, position: Position | None) -> None:
         """Raises LossError."""
+        # Under a quota, the position of the first records has no landmark.
+        has_sent = position is not None and (position.landmarks or position.place.record_offset >= 0)
+        if position is not None and has_sent and position.topic_id not in ("", self._rules.topic_id):
+            raise LossError(f"{self._topic} was deleted and created again")
         if position is not None and position.landmarks:
-            if position.topic_id not in ("", self._rules.topic_id):
-                raise LossError(f"{self._topic} was deleted and created again")
             with closing(self._clients.consumer("read_uncommitted")) as consumer:
                 self._check_landmarks(consumer, position.landmarks)
         self._clients.forget_errors()  # The consumers may have tried a dead broker, and the producer has sent nothing.

@@ -207,6 +207,17 @@ def test_topic_that_is_created_again_under_a_running_forwarder_is_an_error(log, 
 
 
 @extended
+def test_topic_that_is_created_again_after_a_throttled_transaction_is_an_error(log, kstore_broker, monkeypatch):
+    fill(log, 3)
+    with monkeypatch.context() as patch:
+        patch.setattr(pace.Pace, "is_throttled", property(lambda _: True, lambda *_: None), raising=False)
+        forward(log, kstore_broker)
+    delete_topic(kstore_broker, TOPIC)
+    assert follow_advice(log, kstore_broker, "deleted and created again") == 0
+    assert forward(log, kstore_broker) == 3
+
+
+@extended
 def test_records_without_a_key_stay_in_their_partition(log, kstore_broker):
     kstore_broker.create_topic(TOPIC)
     admin = AdminClient({"bootstrap.servers": kstore_broker.bootstrap_servers})
