@@ -16,6 +16,7 @@ from kstore.embedded.reading.arguments import READER_NAME
 from kstore.errors import ConfigError, ForwardError, InvalidTopicError
 from kstore.operations.forwarding.origin import Origin
 from kstore.operations.forwarding.position import transactional_id_of
+from kstore.operations.forwarding.sender import CURSOR_PREFIX
 
 # A name has no dot, so that two forwarders never get the same transactional id.
 NAME = r"[A-Za-z0-9_-]{1,100}"
@@ -49,7 +50,7 @@ def forward(
     Raises ForwardError if it cannot continue without skipping or repeating records, or if the destination refuses it.
     Raises ConfigError for invalid arguments, and the errors of a read.
     """
-    cursor = f"forward-{topic}" if cursor is None else cursor
+    cursor = CURSOR_PREFIX + topic if cursor is None else cursor
     _check_names(topic, name, cursor)
     interval_s = seconds_of("every_s", every_s) or 0
     try:

@@ -71,7 +71,7 @@ class Origin(ExitStack):
             )._open()
             if not try_flock(stack.enter_context(open(self._cursor.path, "rb")).fileno()):
                 raise ForwardError(f"another forwarder is using the cursor {self._cursor.path}")
-            self.path, self.sender_id = log.path, keep_sender_id(log.path)
+            self.path, self.sender_id = log.path, keep_sender_id(log.path, cursor)
             self.push(stack.pop_all())
         self._flushed_offset = 0
         self._note = SendingNote(self._cursor.path)

@@ -1,7 +1,8 @@
 """The files by which a forwarder tells its own position from that of another copy of its log.
 
 Devices are often cloned from one image, and so share the id of their log. The id of the *sender* is therefore drawn
-when the log is first forwarded. Clones of a log that has one already share it, until a reset draws another.
+when the log is first forwarded, or when a single log is first backed up. Clones of a log that has one already share it,
+until a reset draws another.
 """
 
 import fcntl
@@ -20,6 +21,8 @@ from kstore.log.storage.checkpoint_file import fsync_directory, read_file, repla
 from kstore.log.storage.directory import SENDING_SUFFIX, is_reader_file
 from kstore.log.storage.disk_space import NO_SPACE
 
+# A forwarder's cursor is by default named with this prefix and its topic.
+CURSOR_PREFIX = "forward-"
 # The note of a transaction is shorter than a sector, and is overwritten in place.
 NOTE_BYTES = 128
 
@@ -37,24 +40,25 @@ def store_sender_id(directory: str, sender_id: str | None = None) -> str:
     return sender_id
 
 
-def keep_sender_id(directory: str) -> str:
+def keep_sender_id(directory: str, cursor: str | None = None) -> str:
     """Forwarders to several destinations may begin at the same moment, so they take turns. Raises OSError."""
     if (sender_id := read_sender_id(directory)) is not None:
         return sender_id
     with reporting_full_disk(directory), open(f"{directory}/{SENDER_FILE}", "ab", opener=open_file) as file:
         fcntl.flock(file, fcntl.LOCK_EX)
-        return read_sender_id(directory) or store_sender_id(directory, _earlier_id(directory))
+        return read_sender_id(directory) or store_sender_id(directory, _earlier_id(directory, cursor))
 
 
-def _earlier_id(directory: str) -> str | None:
-    """The id of the log, if release 0.9 may have forwarded under it, or if a backup of a single log has only that.
+def _earlier_id(directory: str, cursor: str | None) -> str | None:
+    """The id of the log, if release 0.9 may have forwarded under it, or if its backup of a single log has only that.
 
     Both have stored the id of a single log. In a partition, a forwarder has left only its cursor.
     """
     names = os.listdir(directory)
     if PARTITION_METADATA in names:
-        cursors = (f"{directory}/{name}" for name in names if name.endswith(".cursor") and is_reader_file(name))
-        is_known = any(map(os.path.getsize, cursors))
+        cursors = (name.removesuffix(".cursor") for name in names if name.endswith(".cursor") and is_reader_file(name))
+        used = (name for name in cursors if name == cursor or name.startswith(CURSOR_PREFIX))
+        is_known = any(os.path.getsize(f"{directory}/{name}.cursor") for name in used)
     else:
         is_known = LOG_ID_FILE in names
     return read_log_id(directory) if is_known else None

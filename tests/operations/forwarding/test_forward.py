@@ -22,6 +22,7 @@ from kstore.log.storage.directory import SENDING_SUFFIX
 from kstore.operations.forwarding import pace
 from kstore.operations.forwarding.origin import Portion
 from kstore.operations.forwarding.position import MAX_LANDMARKS, Landmark, Position, parse_position
+from kstore.operations.forwarding.sender import keep_sender_id, read_sender_id
 from tests.embedded.logs import fill, open_log, wait_for
 from tests.judge.java import wait_until
 
@@ -328,6 +329,31 @@ def test_clones_of_an_image_that_was_never_forwarded_need_no_help(tmp_path, ksto
             (opened.log("log") if kind == "store" else opened).append(name)
         assert forward(path / "log-0", kstore_broker) == 1
     assert values(kstore_broker) == [b"a", b"b"]
+
+
+@extended
+@pytest.mark.parametrize("kind", ["store with a cursor", "log with a backup"])
+def test_cursor_or_backup_gives_clones_no_common_id(tmp_path, kstore_broker, kind):
+    with open_log(image := tmp_path / "image") as log:
+        log.append("image")
+        log.cursor("display").reset(1)
+    if kind == "store with a cursor":
+        kstore.LogStore.open(image).close()
+    for name in "ab":
+        shutil.copytree(image, path := tmp_path / name)
+        if kind == "log with a backup":
+            kstore.backup(path, tmp_path / f"backup of {name}")
+        assert forward(path / "log-0", kstore_broker) == 1
+    if kind == "log with a backup":
+        assert read_sender_id(f"{tmp_path}/backup of b/log-0") == read_sender_id(f"{tmp_path}/b/log-0")
+
+
+@pytest.mark.parametrize(("used", "own"), [("forward-a", "forward-b"), ("uplink", "uplink")])
+def test_partition_that_an_earlier_release_has_forwarded_keeps_its_id(tmp_path, used, own):
+    with kstore.LogStore.open(tmp_path) as store:
+        store.create("t")
+        store.log("t").cursor(used).reset()
+    assert keep_sender_id(path := f"{tmp_path}/t-0", own) == read_log_id(path)
 
 
 @extended

@@ -16,6 +16,7 @@ from kstore.log.storage.directory import DiskDirectory
 from kstore.operations.backups.pins import ChangedError
 from kstore.operations.backups.points.layout import File, LogEntry
 from kstore.operations.backups.source import SourceLog
+from kstore.operations.forwarding.sender import keep_sender_id
 
 NEW_PREFIX = "The backup was not changed. To back this source up too, name a new prefix"
 AFTER_RESTORE, OVER_THE_NETWORK = "after restore", "over the network"
@@ -56,6 +57,8 @@ def keep_identity(roots: Sequence[str]) -> None:
         for path in (f"{root}/{name}" for name in partitions_in(root)):
             with suppress(OSError):
                 if os.stat(path).st_uid == os.geteuid():
+                    if not os.path.exists(f"{path}/{PARTITION_METADATA}"):
+                        keep_sender_id(path)  # A forwarder would otherwise use the stored id, which clones share.
                     keep_log_id(path)
 
 
