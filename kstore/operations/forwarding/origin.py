@@ -31,7 +31,7 @@ from kstore.log.log_id import read_log_id
 from kstore.log.segment.end_verdict import Writer
 from kstore.log.stored_end import sync_tail, writer_of
 from kstore.operations.forwarding.position import Position
-from kstore.operations.forwarding.sender import SendingNote, keep_sender_id, read_sender_id, store_sender_id
+from kstore.operations.forwarding.sender import SendingNote, draw_sender_id, keep_sender_id, read_sender_id
 
 # The size of a record without its key, value and headers.
 RECORD_BYTES = 10
@@ -73,6 +73,7 @@ class Origin(ExitStack):
                 raise ForwardError(f"another forwarder is using the cursor {self._cursor.path}")
             self.path, self.sender_id = log.path, keep_sender_id(log.path, cursor)
             self.push(stack.pop_all())
+        self._cursor_name = cursor
         self._flushed_offset = 0
         self._note = SendingNote(self._cursor.path)
         self._had_metadata_log = self._has_metadata_log()
@@ -180,7 +181,7 @@ class Origin(ExitStack):
         return ForwardError(f"{problem}. {advice}")
 
     def become_new_sender(self) -> None:
-        self.sender_id = store_sender_id(self.path)
+        self.sender_id = draw_sender_id(self.path, self._cursor_name)
 
     def note_sending(self, *places: Place) -> None:
         self._note.write(places)
@@ -239,7 +240,7 @@ class Origin(ExitStack):
         self._cursor._store(place, flush=False)
 
     def _check_identity(self) -> None:
-        if read_sender_id(self.path) != self.sender_id:
+        if read_sender_id(self.path, self._cursor_name) != self.sender_id:
             raise ForwardError(f"{self.path} was deleted or replaced, or has got a new id. Start the forwarder again")
         if self._had_metadata_log and not self._has_metadata_log():  # The broker has joined a cluster.
             _refuse_replica(self._log)

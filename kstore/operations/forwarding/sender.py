@@ -2,14 +2,14 @@
 
 Devices are often cloned from one image, and so share the id of their log. The id of the *sender* is therefore drawn
 when the log is first forwarded, or when a single log is first backed up. Clones of a log that has one already share it,
-until a reset draws another.
+until a reset draws another for its cursor.
 """
 
 import fcntl
 import json
 import os
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 
 from kstore._native.storage.new_files import open_file
 from kstore._native.system import calls
@@ -23,30 +23,51 @@ from kstore.log.storage.disk_space import NO_SPACE
 
 # A forwarder's cursor is by default named with this prefix and its topic.
 CURSOR_PREFIX = "forward-"
+ALL_CURSORS = ""
 # The note of a transaction is shorter than a sector, and is overwritten in place.
 NOTE_BYTES = 128
 
 
-def read_sender_id(directory: str) -> str | None:
+def read_sender_id(directory: str, cursor: str | None = None) -> str | None:
     """Raises OSError."""
-    return (read_file(f"{directory}/{SENDER_FILE}") or b"").decode("latin-1").strip() or None
-
-
-def store_sender_id(directory: str, sender_id: str | None = None) -> str:
-    """By default it draws a new id. Raises OSError."""
-    sender_id = sender_id or os.urandom(8).hex()
-    with reporting_full_disk(directory):
-        replace_file(f"{directory}/{SENDER_FILE}", f"{sender_id}\n".encode())
-    return sender_id
+    ids = _read_ids(directory)
+    return ids.get(cursor or ALL_CURSORS, ids.get(ALL_CURSORS))
 
 
 def keep_sender_id(directory: str, cursor: str | None = None) -> str:
-    """Forwarders to several destinations may begin at the same moment, so they take turns. Raises OSError."""
-    if (sender_id := read_sender_id(directory)) is not None:
+    """Raises OSError."""
+    if (sender_id := read_sender_id(directory, cursor)) is not None:
         return sender_id
+    with _locked(directory):
+        return read_sender_id(directory, cursor) or _store_id(directory, ALL_CURSORS, _earlier_id(directory, cursor))
+
+
+def draw_sender_id(directory: str, cursor: str) -> str:
+    """Gives one cursor a new id. The others keep theirs, under which their positions are stored. Raises OSError."""
+    with _locked(directory):
+        return _store_id(directory, cursor, None)
+
+
+@contextmanager
+def _locked(directory: str) -> Iterator[None]:
+    """Forwarders to several destinations may begin at the same moment, so they take turns."""
     with reporting_full_disk(directory), open(f"{directory}/{SENDER_FILE}", "ab", opener=open_file) as file:
         fcntl.flock(file, fcntl.LOCK_EX)
-        return read_sender_id(directory) or store_sender_id(directory, _earlier_id(directory, cursor))
+        yield
+
+
+def _read_ids(directory: str) -> dict[str, str]:
+    """Each line has an id, and then the name of a cursor if the id is only for that one."""
+    lines = (read_file(f"{directory}/{SENDER_FILE}") or b"").decode("latin-1").splitlines()
+    return {cursor: sender_id for sender_id, _, cursor in (line.strip().partition(" ") for line in lines) if sender_id}
+
+
+def _store_id(directory: str, cursor: str, sender_id: str | None) -> str:
+    """For None it draws a new id."""
+    ids = _read_ids(directory) | {cursor: sender_id or os.urandom(8).hex()}
+    lines = (f"{each} {name}".strip() + "\n" for name, each in ids.items())
+    replace_file(f"{directory}/{SENDER_FILE}", "".join(lines).encode("latin-1"))
+    return ids[cursor]
 
 
 def _earlier_id(directory: str, cursor: str | None) -> str | None:

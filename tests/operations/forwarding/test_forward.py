@@ -394,6 +394,21 @@ def test_clone_that_ends_with_the_same_record_skips_none(tmp_path, kstore_broker
 
 
 @extended
+def test_new_id_for_one_destination_leaves_the_position_at_another(tmp_path, kstore_broker):
+    def forward_to_second(path):
+        return kstore.forward(path, "second", kstore_broker.bootstrap_servers, exit_at_end=True, timeout_s=60)
+
+    write(original := tmp_path / "original", "s")
+    assert (forward(original, kstore_broker), forward_to_second(original)) == (1, 1)
+    shutil.copytree(original, restored := tmp_path / "restored")
+    write(original, "x", "lost")
+    forward(original, kstore_broker)
+    write(restored, "y", "new")
+    assert follow_advice(restored, kstore_broker, "does not continue") == 1
+    assert (forward(restored, kstore_broker), forward_to_second(restored)) == (1, 1)
+
+
+@extended
 def test_crash_of_a_release_without_notes_needs_no_help(tmp_path, kstore_broker):
     write(path := tmp_path / "gateway", "a")
     forward(path, kstore_broker)
