@@ -3,10 +3,10 @@
     kstore-cursor 1 orders-0 00000000000000000043 00000000000000000042 5d1c0a7e 9f00b3c1
     format          log      next offset          last record: offset, checksum  CRC-32 of the line
     [ mark: 60 bits | the same CRC-32: 32 bits ]
-    4c09e1d2                 the tag of the log (`log/log_id.py`), which releases up to 0.9 do not write
+    [ the tag of the log (`log/log_id.py`): 32 bits ]    Releases up to 0.9 do not write it.
 
 The mark is the id of the log's last recovery (`log/recoveries.py`). Releases up to 0.4.0 accept only
-white space after the first line, so the second one has a space for each 0 and a tab for each 1. Their commits
+white space after the first line, so the others have a space for each 0 and a tab for each 1. Their commits
 overwrite only the first line. The second CRC then shows that the mark no longer applies.
 
 The file is shorter than a sector and is overwritten in place, so a crash leaves the old or the new content. If the file
@@ -17,6 +17,7 @@ import os
 import re
 from collections.abc import Callable
 from contextlib import suppress
+from functools import lru_cache
 from typing import NamedTuple
 from zlib import crc32
 
@@ -30,7 +31,7 @@ from kstore.log.storage.checkpoint_file import fsync_directory, replace_file
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.model import TopicPartition
 
-MARK_AND_TAG = rb"(?:\n([ \t]{92})(?:\n([0-9a-f]{8}))?)?[\s\0]*"
+MARK_AND_TAG = rb"(?:\n([ \t]{92})(?:\n([ \t]{32}))?)?[\s\0]*"
 LINES = rb"(kstore-cursor 1 (\S+) (\d{20}) ([-\d]\d{19}) ([0-9a-f]{8})) ([0-9a-f]{8})" + MARK_AND_TAG
 BITS = bytes.maketrans(b" \t", b"01")
 MAX_BYTES = 512
@@ -75,9 +76,15 @@ def parse_commit(content: bytes, path: str, name: str) -> Commit | None:
         raise DamagedCursorError(f"{path} is damaged or is not a cursor file: delete it to read the log from its start")
     if line[2] != name.encode():
         raise CursorError(f"{path} is a cursor of {line[2].decode()}, not of {name}: choose another file")
-    mark, crc = divmod(int((line[7] or b" ").translate(BITS), 2), 2**32)
+    mark_and_crc, tag = (int((each or b" ").translate(BITS), 2) for each in (line[7], line[8]))
+    mark, crc = divmod(mark_and_crc, 2**32)
     place = Place(int(line[3]), int(line[4]), int(line[5], 16))
-    return Commit(place, mark, int(line[8] or b"0", 16)) if crc == int(line[6], 16) else Commit(place)
+    return Commit(place, mark, tag) if crc == int(line[6], 16) else Commit(place)
+
+
+@lru_cache
+def _line_of(tag: int) -> bytes:
+    return f"{tag:032b}\n".replace("0", " ").replace("1", "\t").encode()
 
 
 class CursorFile:
@@ -119,7 +126,7 @@ class CursorFile:
     def write(self, place: Place, recovery_id: int, tag: int, flush: bool, wait: bool) -> None:
         """Raises CursorError instead of overwriting another file, OSError, and without `wait` NotCachedError."""
         offset, record_offset, record_checksum = place
-        content = cursor_lines(self._name, offset, record_offset, record_checksum, recovery_id) + b"%08x\n" % tag
+        content = cursor_lines(self._name, offset, record_offset, record_checksum, recovery_id) + _line_of(tag)
         try:
             if self._known is None or not overwrite(self._path, self._known[0], content, flush, wait):
                 if not wait:

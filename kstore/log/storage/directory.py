@@ -61,8 +61,8 @@ DIR_SUFFIXES = (DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, STRAY_DIR_SUFFIX)
 READER_SUFFIXES = (".cursor", ".queue")
 # The second file of a cursor. All releases accept this ending in a partition, and no name of a cursor has a plus.
 KNOWN_SUFFIX = "+known.cursor"
-# The same for the cursor of a forwarder (`operations/forwarding/sender.py`).
-SENDING_SUFFIX = "+sending.cursor"
+# The same for the cursor of a forwarder (`operations/forwarding/sender.py`). Release 0.9 knows only that ending.
+SENDING_SUFFIX = "+sending" + KNOWN_SUFFIX
 # The same for a queue (`embedded/queues/error_file.py`).
 ERRORS_SUFFIX = "+errors.queue"
 MAX_NAME = 255
@@ -70,7 +70,7 @@ MAX_NAME = 255
 
 def is_reader_file(name: str) -> bool:
     """True for the file of a cursor or a queue, and not for the second file that each may have."""
-    is_second = name.endswith((KNOWN_SUFFIX, SENDING_SUFFIX, ERRORS_SUFFIX))
+    is_second = name.endswith((KNOWN_SUFFIX, ERRORS_SUFFIX))
     return name.endswith(READER_SUFFIXES) and not is_second and not is_desktop_file(name)
 
 

@@ -10,6 +10,8 @@ from pathlib import Path
 import pytest
 
 import kstore
+from kstore.embedded.reading.cursor_file import parse_commit
+from kstore.log.log_id import NO_TAG, read_log_tag
 from tests.embedded.logs import fill, offsets, open_log
 from tests.embedded.power_cuts import KINDS, OTHER_LOSSES, Machine
 from tests.marks import amount
@@ -119,6 +121,15 @@ def test_zeros_at_the_end_of_a_file_that_was_growing_are_no_damage(writer, lines
     content = Path(cursor.path).read_bytes()
     Path(cursor.path).write_bytes(b"".join(content.splitlines(keepends=True)[:lines]).ljust(len(content), b"\0"))
     assert forward(cursor) == ([] if lines else [0, 1])
+
+
+def test_earlier_releases_find_only_white_space_after_the_first_line(tmp_path):
+    with open_log(tmp_path) as log:
+        fill(log, 2)
+        forward(cursor := log.cursor("reader"))
+        content = Path(cursor.path).read_bytes()
+        assert content.partition(b"\n")[2].isspace()
+        assert parse_commit(content, cursor.path, "log-0").tag == read_log_tag(log.path) != NO_TAG
 
 
 def test_cursor_without_a_commit_begins_at_the_current_start(writer):
