@@ -262,14 +262,16 @@ def test_unset_variable_opens_nothing(tmp_path, monkeypatch, open_it, path, erro
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.parametrize("durable", [False, True])
-def test_reader_flushes_the_records_of_a_durable_broker_that_may_be_only_in_memory(tmp_path, monkeypatch, durable):
+@pytest.mark.parametrize("has_room_for_journal", [False, True])
+def test_reader_flushes_the_records_of_a_broker_that_may_be_only_in_memory(tmp_path, monkeypatch, has_room_for_journal):
     synced = []
-    with kstore.Broker(tmp_path, durable=durable) as broker:
+    if not has_room_for_journal:
+        monkeypatch.setattr("kstore.log.journal.journal_file.MIN_FILE_BYTES", 2**60)
+    with kstore.Broker(tmp_path, durable=True) as broker:
         broker.create("orders")
         (log := broker.log("orders")).append("order")
         reader = kstore.Log.open(log.path, readonly=True)
         monkeypatch.setattr("kstore.embedded.readonly.source.sync_tail", lambda _, end, __: synced.append(end) or end)
         log.append("next order")
         assert ([record.offset for record in reader], reader.end_offset) == ([0, 1], 2)
-    assert synced == [2] * durable
+    assert synced == [2]

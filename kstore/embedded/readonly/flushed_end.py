@@ -3,7 +3,7 @@
 Before such a write, the writer locks one byte of the partition's directory, whose number is the offset at which the log
 ends. It drops the lock once all its records are on the disk. So a reader first finds the end of the files, and then
 looks for a lock. A writer with `durable=False` takes none, and its records are visible at once. A broker takes none
-either, so a reader flushes the records of a durable one itself.
+either, so a reader flushes its records itself.
 """
 
 import os

@@ -40,10 +40,10 @@ from kstore.log.dirs.dir_lock import is_locked
 from kstore.log.file_table import (
     CLEANER_OFFSET_CHECKPOINT,
     LOG_START_OFFSET_CHECKPOINT,
+    META_PROPERTIES,
     PARTITION_METADATA,
     SHARED_FILE,
 )
-from kstore.log.journal.presence import has_journal
 from kstore.log.journal.readers import unreplayed_partition
 from kstore.log.recoveries import losses_since, read_flushed_offset
 from kstore.log.segment.end_verdict import EndState
@@ -182,7 +182,7 @@ class FileSource(PolledSource):
         """The end of the records that no durable writer has left unflushed. The files end at `end_offset`."""
         if (first_offset := first_unflushed_offset(self._path)) < end_offset:
             return max(first_offset, self._noted_flush())
-        if has_journal(self._root):
+        if os.path.exists(f"{self._root}/{META_PROPERTIES}"):
             return self._flush_for_broker(end_offset)
         is_due = first_offset == LONG_MAX and time.monotonic() >= self._flushed_end.trusted_until
         if is_due and self._noted_flush() < end_offset and self.recoveries():
@@ -190,7 +190,10 @@ class FileSource(PolledSource):
         return end_offset
 
     def _flush_for_broker(self, end_offset: int) -> int:
-        """The files do not show which records the broker's journal has, so this reader flushes them itself."""
+        """The files show neither whether a broker is durable nor what it has flushed, so this reader flushes itself.
+
+        A store has the same files. A durable broker has no journal while its disk is short of space.
+        """
         try:
             return sync_tail(self._path, end_offset, self._flushed_end.offset)
         except OSError as error:
