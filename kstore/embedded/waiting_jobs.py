@@ -27,7 +27,9 @@ def refuse_delayed_jobs(directory: str, name: TopicPartition, now_ms: int) -> No
                 raise ConfigError(
                     f"{directory} cannot become a store yet, because a broker would deliver its delayed jobs at once."
                     f" It has {len(offsets)}, the first at offset {min(offsets)}. Let the workers finish them, and"
-                    f" remove the calls of every(). To give the jobs up instead, {remedy}"
+                    f" remove the calls of every(). To give the jobs up instead, {remedy}. Their records stay in the"
+                    " log, and a new share group would run them. So start it at the end, with"
+                    f" 'kstore groups reset-offsets GROUP --share --topic {name.topic} --to end --execute'"
                 )
 
 

@@ -21,6 +21,7 @@ def test_delayed_job_keeps_the_log_single_until_the_advised_command_discards_it(
             assert [job.accept() for job in queue] == [None]
     with pytest.raises(kstore.ConfigError, match="It has 1, the first at offset 1") as refusal:
         kstore.LogStore.open(path)
+    assert "groups reset-offsets GROUP --share --topic log --to end --execute" in str(refusal.value)
     kstore.Log.open(path).close()
     assert main(shlex.split(re.search("`kstore (.*)`", str(refusal.value))[1])) == 0
     with kstore.LogStore.open(path) as store:
