@@ -232,7 +232,7 @@ def test_deleted_record_is_no_problem(start_broker, new_queue, kstore):
     fail(broker, queue, member, 5)
     member.leave()
     wait(lambda: held(broker))
-    assert kstore("topics", "empty", queue.name, "--yes", "-b", f"127.0.0.1:{broker.port}").status == 0
+    assert kstore("topics", "empty", queue.name, "-b", f"127.0.0.1:{broker.port}").status == 0
     wait(lambda: not held(broker))
 
 
