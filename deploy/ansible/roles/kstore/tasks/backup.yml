@@ -20,7 +20,7 @@
       loop: "{{ kstore_backup_units[:2] }}"
       when: not (ansible_check_mode and kstore_backup_files.changed)
 
-    - name: Wait for a point
+    - name: Wait for a point  # noqa: command-instead-of-module (the check runs once, and its status is the result)
       ansible.builtin.command: systemctl start kstore-backup-check.service
       register: kstore_backup_check
       until: kstore_backup_check.rc == 0
