@@ -85,6 +85,7 @@ OPTIONS: dict[str, dict[str, Any]] = {
     "directory": {"metavar": "DIR", "help": "the place of the brokers' files (make: DIR)"},
     "file_system": {"choices": ("ext4", "xfs", "local"), "help": "`local` leaves the model out (make: FS)"},
     "rounds": {"type": int, "help": "the number of runs of each side (make: ROUNDS)"},
+    "records": {"type": int, "help": "the number of records in the topic"},
     "warm_up_rounds": {"type": int, "help": "the number of runs that warm Kafka up"},
     "seconds": {"type": float, "help": "the time of each run"},
     "gigabytes": {"type": float, "help": "the amount that the large client writes; the model keeps it in memory"},

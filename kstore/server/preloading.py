@@ -38,6 +38,7 @@ FOR_ALL = (
     ".healing.scrub",
     ".shares.group_states",
     ".shares.sessions",
+    ".shares.silent_members",
     ".shares.state_client",
     ".shares.state_runner",
     ".transactions.addition",

@@ -122,9 +122,9 @@ def test_every_reader_follows_the_verdict_on_the_end(tmp_path, caplog, name, end
 
     end = find_end(FileRecords(segment, writable=False), writer_of(path))
     assert (end.verdict.state, end.next_offset) == (state, records)
-    # `verify` and `dump` have always shown a batch that is cut short, and scripts rely on their exit status.
+    # `dump` has always shown a batch that is cut short, and scripts rely on its exit status.
     shows, refuses = int(state is DAMAGED or rest is Rest.CUT_BATCH), int(state is DAMAGED)
-    assert statuses(path) == {"verify": shows, "dump": shows, "repair": refuses, "backup": refuses}
+    assert statuses(path) == {"verify": refuses, "dump": shows, "repair": refuses, "backup": refuses}
 
     readonly, writable = read(path, caplog, readonly=True), read(path, caplog)
     assert readonly.records == records
