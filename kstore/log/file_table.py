@@ -118,7 +118,7 @@ FILES = {
         ),
         KnownFile(
             STAMP_FILE,
-            "in a cluster, a number that shows whether the directory is [an old copy](../cluster/restore.md"
+            "in a cluster, a number that shows whether the directory is [an old copy](../failures/restore-cluster.md"
             "#restore-one-broker-of-a-cluster)",
             "the broker is treated as one that has lost data",
         ),

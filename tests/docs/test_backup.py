@@ -1,4 +1,4 @@
-"""The steps of docs/broker/backup.md keep the records that they promise to keep."""
+"""The steps of docs/failures/restore.md keep the records that they promise to keep."""
 
 import re
 
@@ -8,7 +8,7 @@ from tests.judge.home import REPOSITORY
 
 
 def test_overrides_after_a_restore_of_the_metadata_delay_retention_by_an_hour(start_broker):
-    steps = (REPOSITORY / "docs/broker/backup.md").read_text().partition("## Only the metadata log")[2]
+    steps = (REPOSITORY / "docs/failures/restore.md").read_text().partition("## Only the metadata log")[2]
     overrides = dict(re.findall(r"--override ([\w.]+)=(\w+)", steps))
     clock = ManualClock()
     with (broker := start_broker(clock=clock)).connect() as client:

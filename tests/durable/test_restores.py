@@ -1,4 +1,4 @@
-"""The restores of docs/broker/backup.md, for a broker with `--durable` whose journal has entries."""
+"""The restores of docs/failures/restore.md, for a broker with `--durable` whose journal has entries."""
 
 import logging
 import os

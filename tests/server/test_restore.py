@@ -1,4 +1,4 @@
-"""The procedures of docs/broker/backup.md for a broker on its own."""
+"""The procedures of docs/failures/restore.md for a broker on its own."""
 
 import shutil
 

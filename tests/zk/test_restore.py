@@ -1,4 +1,4 @@
-"""The procedure of docs/cluster/restore.md for ZooKeeper's data."""
+"""The procedure of docs/failures/restore-cluster.md for ZooKeeper's data."""
 
 import os
 import shutil

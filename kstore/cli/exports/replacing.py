@@ -88,5 +88,6 @@ def _refuse(directory: ExportDirectory, losses: Iterable[str]) -> None:
         raise CommandError(
             f"the cluster has lost data since the export in {directory.path}: {some_of(found)}. The export was not"
             " replaced. To get the data back, stop the regular exports and see `kstore cluster import`"
-            " (docs/cluster/restore.md). If you accept the loss, rename the directory, or export into a new directory"
+            " (docs/failures/restore-cluster.md). If you accept the loss, rename the directory, or export into a new"
+            " directory"
         )

@@ -82,7 +82,7 @@ WORDINGS: Mapping[str, Wording] = {
         "Broker replaced",
         "bad",
         "Another broker was restored from this one's backup, so this one refuses writes. Point your clients at the new"
-        " broker, copy the records that it lacks, and retire this one (docs/broker/backup.md).",
+        " broker, copy the records that it lacks, and retire this one (docs/failures/restore.md).",
     ),
     SILENT_BROKER: Wording(
         "Broker silent",

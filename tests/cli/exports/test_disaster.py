@@ -156,7 +156,7 @@ def test_application_returns_and_its_groups_skip_nothing(kstore, minio, tmp_path
     address, pki = minio.new_bucket(), Pki(tmp_path / "pki")
     login = {"security.protocol": "SASL_SSL", "sasl.mechanism": "PLAIN", "sasl.jaas.config": ADMIN} | pki.stores(None)
     Path("admin.properties").write_text("".join(f"{key}={value}\n" for key, value in login.items()))
-    page = (REPOSITORY / "docs/cluster/restore.md").read_text().replace("s3://bucket/kstore", address)
+    page = (REPOSITORY / "docs/failures/restore-cluster.md").read_text().replace("s3://bucket/kstore", address)
     export, init, plan, execute = re.findall(r"^ *kstore (.*)", page.partition("## Export and")[0], re.MULTILINE)
 
     with secured_cluster(tmp_path / "old", minio.broker_settings(address), pki, monkeypatch) as app:
