@@ -49,7 +49,8 @@ def test_earlier_state_of_the_folder_undoes_a_deletion(
         tiered.alter(remote_storage_enable="false", remote_log_delete_on_disable="true")
     wait_until(lambda: not tiered.settle().objects, timeout=60, what="the deletion")
     undo = shutil.copytree(earlier, folder.with_stem("undo"))
-    (words,) = re.findall(r"(?m)^kstore remote restore \S+ (undo .*)", GUIDE)
+    page = (ROOT / "docs/failures/remote-storage.md").read_text()
+    (words,) = re.findall(r"(?m)^kstore remote restore \S+ (undo .*)", page)
     kstore, broker = Kstore(capfd), f"127.0.0.1:{tiered.settle().broker.port}"
     assert kstore("remote", "restore", tiered.store.address, *words.split(), "-b", broker).status == 0
     shutil.rmtree(undo)
