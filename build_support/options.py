@@ -1,6 +1,6 @@
 """The options of Cython and of the C compiler. These environment variables change them:
 
-KSTORE_PORTABLE=1     the form in plain POSIX, which macOS always gets (docs/broker/run.md)
+KSTORE_PORTABLE=1     the form in plain POSIX, which macOS always gets (docs/reference/platforms.md)
 KSTORE_SANITIZE=1     AddressSanitizer and UBSan in C and Cython (`make sanitize`)
 KSTORE_PROFILE=1      keeps frame pointers, for perf
 KSTORE_UNOPTIMIZED=1  -O0, for the fastest build (the simulator's mutants)

@@ -1,4 +1,4 @@
-# The machines of the cluster. docs/cluster/ansible.md lists the variables.
+# The machines of the cluster. docs/reference/ansible.md lists the variables.
 all:
   vars:
     ansible_user: admin

@@ -142,12 +142,12 @@ FILES = {
         KnownFile(PROBE_FILE, "exists only briefly, to test whether a full disk has space again", "no effect"),
         KnownFile(
             SHARED_FILE,
-            "the locks and the shared memory of a [shared log](../library/processes.md#special-cases-of-shared-logs)",
+            "the locks and the shared memory of a [shared log](library.md#special-cases-of-shared-logs)",
             "it is recreated. Never delete it while the log is open",
         ),
         KnownFile(
             APPENDS_FILE,
-            "empty; serves as a lock for a shared log in [the portable build](../broker/run.md#macos)",
+            "empty; serves as a lock for a shared log in [the portable build](platforms.md#macos)",
             "it is recreated. Never delete it while the log is open",
         ),
         KnownFile(

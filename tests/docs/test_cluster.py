@@ -106,9 +106,8 @@ def test_the_files_of_nodes_are_understood(tmp_path: Path) -> None:
         assert config.notes == []
 
 
-def test_every_option_of_the_table_is_kafkas_and_has_an_effect() -> None:
-    rows = [line.split("|") for line in SECTIONS["Configuration keys"].splitlines() if line.startswith("| `")]
-    keys = [key for row in rows for key in re.findall(r"`([a-z.]+)`", row[1])]
+def test_every_explained_key_is_kafkas_and_has_an_effect() -> None:
+    keys = re.findall(r"`([a-z.]+)`", SECTIONS["Configuration keys"])
     assert len(keys) > 5
     for name in keys:
         key = broker_key(name)

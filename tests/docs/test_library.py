@@ -17,6 +17,7 @@ import kstore
 
 GUIDES = Path(__file__).parents[2] / "docs" / "library"
 PAGES = sorted(page.name for page in GUIDES.iterdir() if page.suffix == ".md" and "```python" in page.read_text())
+SPECIAL_CASES = "../reference/library.md"
 BLOCK = re.compile(r"^```(python|text)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 ARCHIVE = "file:///mnt/archive"
 
@@ -34,7 +35,7 @@ def text(page: str, new_kstore_broker) -> str:
     return text.replace(ARCHIVE, broker.store_address)
 
 
-@pytest.mark.parametrize("page", PAGES)
+@pytest.mark.parametrize("page", [*PAGES, SPECIAL_CASES])
 def test_the_examples_print_what_is_shown(
     page: str, text: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -77,7 +78,7 @@ def test_logging_handler_lets_a_thread_log_while_another_waits_for_the_log(tmp_p
             thread.submit(handler.handle, logging.makeLogRecord({"msg": "finalizer"})).result(30)
         appended.append(message)
 
-    example = run_first_example("processes.md", containing="class LogHandler")
+    example = run_first_example(SPECIAL_CASES, containing="class LogHandler")
     handler = example["LogHandler"](SimpleNamespace(append=append))
     with ThreadPoolExecutor(1) as thread:
         handler.handle(logging.makeLogRecord({"msg": "request"}))

@@ -1,4 +1,4 @@
-"""The actions that requests need. docs/security/acls.md lists them by request."""
+"""The actions that requests need. docs/reference/security.md lists them by request."""
 
 from kstore.cluster.access.acl import Action, Operation, ResourceType
 

@@ -110,7 +110,7 @@ def _is_left_from_kafka_3(entry: Property) -> bool:
 def _fault_of_unknown(variable: str) -> str | None:
     key = key_of(variable)
     if BITNAMI_SECURITY.fullmatch(variable):
-        return "only the scripts of Bitnami's image read it; use Kafka's keys for logins (docs/broker/container.md)"
+        return "only the scripts of Bitnami's image read it; use Kafka's keys for logins (docs/reference/container.md)"
     if OF_A_SERVICE.fullmatch(variable) or base_name(key) in FOREIGN_KEYS or "confluent." in key:
         return None
     if key.startswith("listener.") and any(key.endswith(f".{each}") for each in _known_keys() if _is_guarded(each)):

@@ -1,4 +1,4 @@
-# docs/cluster/ansible.md describes these variables.
+# docs/reference/ansible.md describes these variables.
 kstore_bundles: "{{ playbook_dir }}/../../dist"
 kstore_version: ""
 kstore_python: ""

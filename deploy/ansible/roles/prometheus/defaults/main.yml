@@ -1,3 +1,3 @@
-# docs/cluster/ansible.md describes these variables.
+# docs/reference/ansible.md describes these variables.
 prometheus_interval_s: 15
 prometheus_alertmanagers: []
