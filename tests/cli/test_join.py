@@ -348,10 +348,8 @@ def secured(kstore, tmp_path, monkeypatch):
     succeeds(kstore("users", "add", "admin", "--password", "admin-secret", "--data-dir", "data"))
     keys = {
         "listeners": f"SASL_SSL://localhost:{free_port()}",
-        "ssl.keystore.type": "PEM",
         "ssl.keystore.location": "certs/localhost.pem",
         "sasl.enabled.mechanisms": "SCRAM-SHA-512",
-        "sasl.mechanism.inter.broker.protocol": "SCRAM-SHA-512",
         LOGIN_KEY: "org.apache.kafka.common.security.scram.ScramLoginModule required;",
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users": "User:admin",

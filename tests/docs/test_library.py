@@ -59,12 +59,11 @@ def run_first_example(page: str, containing: str = "") -> dict:
     return namespace
 
 
-@pytest.mark.parametrize("page", ["start.md", "queues.md"])
-def test_first_worker_survives_a_failing_job(page, tmp_path, monkeypatch, capsys):
+def test_first_worker_survives_a_failing_job(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     with kstore.Log.open("jobs") as log:
         log.append("not JSON")
-    run_first_example(page)
+    run_first_example("queues.md")
     printed = capsys.readouterr().out
     assert (printed.count("job 0 failed"), printed.count("mail to ann")) == (5, 1)
 

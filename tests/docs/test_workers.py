@@ -37,8 +37,9 @@ def test_jobs_are_done_retried_and_replayed_from_their_dead_letters(start_kstore
     server = start_kstore(tmp_path / "data")
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     environment = os.environ | {"PATH": path, "KSTORE_BOOTSTRAP_SERVER": server.bootstrap}
-    (*set_up, start_worker), (show_letters, replay), [long_lock] = (each.splitlines() for each in blocks("sh"))
-    run("\n".join([*set_up, long_lock, "printf '{}\\nnot JSON\\n' | kstore produce jobs"]))
+    first, [dead_letters], (show_letters, replay), [long_lock] = (each.splitlines() for each in blocks("sh"))
+    *set_up, start_worker = first
+    run("\n".join([*set_up, dead_letters, long_lock, "printf '{}\\nnot JSON\\n' | kstore produce jobs"]))
     with ExitStack() as stack:
         command = start_worker.partition("#")[0].replace("localhost:9092", server.bootstrap).split()
         options = {"stdout": subprocess.PIPE, "stderr": stack.enter_context(open(tmp_path / "errors", "w"))}
