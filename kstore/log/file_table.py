@@ -254,7 +254,7 @@ FILES = {
         KnownFile(
             RECOVERIES_FILE,
             "the end offset at the last flush, and in a log of the library also after each crash and truncation",
-            "a [queue](../library/failures.md#queues-and-cursors-after-a-power-cut) or cursor may need a reset"
+            "a [queue](../failures/library.md#queues-and-cursors-after-a-power-cut) or cursor may need a reset"
             " after a power cut",
         ),
         KnownFile(
