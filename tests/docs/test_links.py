@@ -10,6 +10,12 @@ FOLDERS = ("benchmarks", "docs", "examples", "src", "tests")
 PAGES = sorted([*ROOT.glob("*.md"), *(page for folder in FOLDERS for page in (ROOT / folder).rglob("*.md"))])
 CODE = re.compile(r"^```.*?^```$|`[^`\n]*`", re.MULTILINE | re.DOTALL)
 HEADING = re.compile(r"^#+ (.+)$", re.MULTILINE)
+GUIDES = (
+    *(f"{folder}/*.md" for folder in ("broker", "cluster", "library", "security", "testing", "tools")),
+    "growing.md",
+    "migrate.md",
+)
+SPECIAL_SETUPS = ("tiered-storage.md", "archives.md", "kraft.md", "kafka-brokers.md")
 
 
 def anchors(text: str) -> set[str]:
@@ -52,3 +58,10 @@ def test_pages_that_messages_and_comments_cite_exist() -> None:
     ]
     assert len(cited) > 30
     assert [(source, page) for source, page in cited if not (ROOT / page).is_file()] == []
+
+
+@pytest.mark.parametrize("subject", SPECIAL_SETUPS)
+def test_a_guide_links_to_a_special_setup_at_most_once(subject: str) -> None:
+    """What holds only for such a setup belongs on its own page, so that other readers need not read past it."""
+    guides = [page for pattern in GUIDES for page in (ROOT / "docs").glob(pattern) if page.name not in SPECIAL_SETUPS]
+    assert [page for page in guides if page.read_text().count(subject) > 1] == []
