@@ -372,7 +372,8 @@ def test_one_run_lists_all_obstacles_of_a_secured_broker(kstore, secured, monkey
     assert_obstacles("remove kstore.backup, kstore.restore.if.empty", *keys, "zookeeper.connect")
     take_new_file(kstore, secured)
     login = secured.keys[LOGIN_KEY].replace(";", ' username="ann" password="p";')
-    secured.configure({"zookeeper.set.acl": "true", LOGIN_KEY: login})
+    mechanism = {"sasl.mechanism.inter.broker.protocol": "SCRAM-SHA-512"}
+    secured.configure({"zookeeper.set.acl": "true", LOGIN_KEY: login} | mechanism)
     assert_obstacles(*keys, "super.users")
 
 
