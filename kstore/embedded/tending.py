@@ -70,7 +70,7 @@ class Tending(Guard):
         self._tend(is_background=is_background, is_limited=is_background and not self._has_appended)
 
     def remove_late_records(self) -> None:
-        """Removes the deleted records whose deadline has passed (section 7 of docs/guarantees.md).
+        """Removes the deleted records whose deadline has passed (section 7 of docs/reference/promises.md).
 
         This comes before `close`, because a short-lived program ends before its background thread gets that far.
         After an error, the next close tries again.

@@ -215,7 +215,7 @@ FILES = {
         KnownFile(
             CLEANER_NOTES_FILE,
             "the offset below which compaction has left gaps, and the times at which tombstones and deleted"
-            " records are due for [removal](../guarantees.md#7-deleted-data-leaves-the-files)",
+            " records are due for [removal](promises.md#7-deleted-data-leaves-the-files)",
             "the cleaner reads the log once, and those records wait for another `segment.ms`",
         ),
         KnownFile(

@@ -1,7 +1,7 @@
 """The model of one partition that grows old: its table, and the time by which each record must be in no file.
 
-The deadlines are those of docs/guarantees.md. They leave out the intervals of the background work, so a test lets that
-work settle before it calls `check_deadlines`.
+The deadlines are those of docs/reference/promises.md. They leave out the intervals of the background work, so a
+test lets that work settle before it calls `check_deadlines`.
 """
 
 from collections.abc import Iterable

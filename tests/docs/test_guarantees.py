@@ -1,4 +1,4 @@
-"""Every promise of docs/guarantees.md has tests in tests/guarantees.md, and these tests exist."""
+"""Every promise of docs/reference/promises.md has tests in tests/guarantees.md, and these tests exist."""
 
 import ast
 import re
@@ -6,7 +6,8 @@ from functools import cache
 from pathlib import Path
 
 TESTS = Path(__file__).parents[1]
-PROMISES = (TESTS.parent / "docs" / "guarantees.md").read_text()
+PROMISES = (TESTS.parent / "docs/reference/promises.md").read_text()
+GUARANTEES = (TESTS.parent / "docs/guarantees.md").read_text()
 TEXT = (TESTS / "guarantees.md").read_text()
 REFERENCE = re.compile(r"`([\w/]*(?:\.py)?)::([\w.-]+)`")
 CHECKER = "chaos/checker.py"
@@ -89,4 +90,8 @@ def test_every_anomaly_belongs_to_a_promise() -> None:
 
 def test_numbers_in_the_text_are_promises() -> None:
     numbers = set(re.findall(r"^\| (\d+\.\d+) \|", PROMISES, re.MULTILINE))
-    assert set(re.findall(r"\((\d+\.\d+)\)", PROMISES)) <= numbers
+    assert set(re.findall(r"\((\d+\.\d+)\)", PROMISES + GUARANTEES)) <= numbers
+
+
+def test_the_guarantees_have_at_most_1800_words() -> None:
+    assert len(GUARANTEES.split()) <= 1800

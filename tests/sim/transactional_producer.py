@@ -320,7 +320,7 @@ class TransactionalProducer(Client):
 
     async def _check_offsets(self) -> None:
         """Offsets of a transaction are there as soon as its commit is acknowledged. Only a coordinator that was paused
-        may return older ones for a moment (docs/guarantees.md, 2.6)."""
+        may return older ones for a moment (docs/reference/promises.md, 2.6)."""
         patient_until_s = self.world.loop.now + STALE_COORDINATOR_S
         while True:
             try:

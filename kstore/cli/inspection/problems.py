@@ -215,8 +215,8 @@ WORDINGS: Mapping[str, Wording] = {
         "Deletion late",
         "warn",
         "Data that should have been deleted is still on the disk. Look for an open transaction, an absent replica or"
-        " damage in this partition, and for `{topic}-{partition}` in the broker's output (docs/guarantees.md, section"
-        " 7).",
+        " damage in this partition, and for `{topic}-{partition}` in the broker's output"
+        " (docs/reference/promises.md, section 7).",
     ),
     ProblemKind.WAITING_DELETION: Wording(
         "Deletion waits",

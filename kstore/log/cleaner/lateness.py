@@ -1,4 +1,7 @@
-"""The times by which a log has to remove its oldest data (section 7 of docs/guarantees.md). It reads no file."""
+"""The times by which a log has to remove its oldest data (section 7 of docs/reference/promises.md).
+
+It reads no file.
+"""
 
 from typing import NamedTuple
 

@@ -238,7 +238,7 @@ def cleaner(context: Context) -> Iterator[Metric]:
 
 
 def late_logs(context: Context) -> Metrics:
-    """The logs that still have data after its deadline, and the intervals of the checks (guarantees, section 7)."""
+    """The logs that still have data after its deadline, and the intervals of the checks (promises, section 7)."""
     manager, now_ms = context.replicas.logs, context.clock.now_ms()
     text = "Time since a partition should have removed data; only for late partitions"
     delays = Series("kstore_deletion_delay_seconds", text)

@@ -215,7 +215,7 @@ def hanging_transactions(context: Context, log: PartitionLog) -> Iterator[Proble
 
 
 def late_from_ms(context: Context, log: PartitionLog, deadline_ms: int) -> int:
-    """Adds the intervals of the checks to a deadline (section 7 of the guarantees).
+    """Adds the intervals of the checks to a deadline (section 7 of docs/reference/promises.md).
 
     They count only while this broker has the log, because it could delete nothing before.
     """

@@ -1,4 +1,4 @@
-"""A seeded story of one share group, in virtual time. Its checks are the promises of docs/guarantees.md.
+"""A seeded story of one share group, in virtual time. Its checks are the promises of docs/reference/promises.md.
 
 The handlers, sessions, partitions, logs and the share coordinator's shard are real. The story gives them new epochs,
 other leaders, lost tails, late settings, lost writes and dying members. A record's value says how members treat it.
