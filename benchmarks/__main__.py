@@ -31,7 +31,7 @@ def built_checkout(path: str) -> str:
 
 
 BENCHMARKS = {
-    "page": Benchmark("page.performance", "measures and writes the first table of docs/performance.md (40 minutes)"),
+    "page": Benchmark("page.performance", "measures and writes a table of docs/performance.md (40 minutes)"),
     "kafka": Benchmark("side_by_side.suite", "all figures of the loads of that table, and of Kafka Streams"),
     "profile": Benchmark("side_by_side.partitions.profiling", "a load of the cluster on kstore alone, for a profiler"),
     "apis": Benchmark("apis.check", "each API beside Kafka; fails if a regular request costs more CPU (10 minutes)"),

@@ -13,6 +13,6 @@ rows       a row for each API and form
 loads      named loads, such as a scrape or a start after a crash
 contest    the brokers, the warm-up and the pairs of each row or load
 report     the tables and the verdict
-page       the worst regular row in docs/performance.md
+page       the worst regular row in README.md
 check      selects the rows and loads, and runs them
 """

@@ -1,4 +1,4 @@
-"""The most expensive requests in docs/performance.md. Each whole run renews them, with the version and the date."""
+"""The most expensive requests in README.md. Each whole run renews them, with the version and the date."""
 
 import re
 import time
@@ -13,7 +13,7 @@ from kstore import __version__
 from kstore.protocol.api_keys import api_name
 from tests.judge.home import REPOSITORY
 
-PAGE = REPOSITORY / "docs" / "performance.md"
+PAGE = REPOSITORY / "benchmarks" / "apis" / "README.md"
 SECTION = re.compile(r"(?<=<!-- worst row -->\n).*?(?=<!-- end of worst row -->)", re.DOTALL)
 SHOWN_ROWS = 3
 FORMS = {False: "small", True: "large"}

@@ -1,4 +1,4 @@
-"""Measures the test fixtures: `make bench NAME=fixtures`. docs/performance.md quotes its table.
+"""Measures the test fixtures: `make bench NAME=fixtures`. benchmarks/loads.md quotes its table.
 
 The peer is librdkafka's mock broker, or with `FROM` the fixtures of an earlier release.
 """
