@@ -250,6 +250,7 @@ stubs: $(VENV)/.built ## renews the stubs of the messages
 docs: $(VENV)/.test ## renews the generated tables and the reference of the manual
 	$(BIN)/python docs/generate.py
 	$(BIN)/python docs/reference.py
+	$(BIN)/python docs/commands.py
 
 promises: judges ## replaces the recorded interfaces of the last release by today's: RELEASE=X.Y
 	$(if $(RELEASE),,$(error RELEASE must name the new release, as in RELEASE=0.9))

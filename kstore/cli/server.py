@@ -1,5 +1,6 @@
 """The command `kstore-server`: the broker of `server/main.py`, or with `--ephemeral` brokers for tests."""
 
+import argparse
 import os
 import sys
 from collections.abc import Sequence
@@ -18,9 +19,8 @@ NOT_EPHEMERAL = {
 }
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
-    parent_pid = os.getppid()  # first, because the parent may end during the start
-    from kstore.server.main import new_parser, parse_arguments, run_broker
+def build_parser() -> argparse.ArgumentParser:
+    from kstore.server.main import new_parser
 
     parser = new_parser()
     group = parser.add_argument_group("for tests")
@@ -45,6 +45,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
         metavar="PORT",
         help="the port of the control API on 127.0.0.1 (default: any free port)",
     )
+    return parser
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    parent_pid = os.getppid()  # first, because the parent may end during the start
+    from kstore.server.main import parse_arguments, run_broker
+
+    parser = build_parser()
     options = parser.parse_args(arguments)
     if not options.ephemeral:
         for name in EPHEMERAL_ONLY:

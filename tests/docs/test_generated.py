@@ -1,11 +1,15 @@
 """The tables of the manual that docs/generate.py writes are those of today's code."""
 
+import os
+import re
+import subprocess
+import sys
 from importlib import import_module
 
 import griffe
 import pytest
 
-from docs import generate, reference
+from docs import commands, generate, reference
 
 pytestmark = pytest.mark.extended
 
@@ -24,6 +28,41 @@ def test_every_table_is_on_one_page() -> None:
 def test_reference_is_up_to_date() -> None:
     for name in reference.PAGES:
         assert (reference.FOLDER / name).read_text() == reference.page(name), f"docs/reference/{name}: run `make docs`"
+
+
+def test_reference_of_the_commands_is_up_to_date() -> None:
+    assert commands.PAGE.read_text() == commands.page(), "docs/reference/commands.md: run `make docs`"
+
+
+def test_reference_of_the_commands_does_not_depend_on_the_environment() -> None:
+    unusual = {
+        "COLUMNS": "30",
+        "FORCE_COLOR": "1",
+        "LC_ALL": "C",
+        "KSTORE_BOOTSTRAP_SERVER": "localhost:1",
+        "KSTORE_CLIENT_CONFIG": "other.properties",
+        "AWS_REGION": "eu-north-1",
+    }
+    finished = subprocess.run(
+        [sys.executable, "-c", "from docs.commands import page; print(page(), end='')"],
+        cwd=commands.PAGE.parents[2],
+        env=os.environ | unusual,
+        timeout=60,
+        capture_output=True,
+        text=True,
+        check=True,
+    )
+    assert finished.stdout == commands.page()
+
+
+def test_reference_of_the_commands_has_every_option() -> None:
+    text = commands.page()
+    shared = text.partition("\n## Shared options\n")[2]
+    for parser in commands.all_commands():
+        section = text.partition(f"# {parser.prog}\n")[2].partition("\n##")[0]
+        shown = section + shared if "It takes the" in section else section
+        options = {option for action in parser._actions for option in action.option_strings} - {"-h", "--help"}
+        assert [option for option in options if not re.search(rf"[` ]{option}[`, ]", shown)] == [], parser.prog
 
 
 @pytest.mark.parametrize("name", reference.PAGES)
