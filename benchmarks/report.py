@@ -82,11 +82,11 @@ def spread_text(values: Sequence[float]) -> str:
     return f"{number(median(values))} ({number(min(values))} - {number(max(values))})"
 
 
-def ratio_text(figure: Figure, *, with_interval: bool = True) -> str:
+def ratio_text(figure: Figure) -> str:
     if not any(figure.peer):
         return ""
     ratio = figure.ratio
-    interval = f" [{ratio.low:.2f}, {ratio.high:.2f}]" if with_interval and len(figure.peer) > 1 else ""
+    interval = f" [{ratio.low:.2f}, {ratio.high:.2f}]" if len(figure.peer) > 1 else ""
     return f"{ratio.median:.2f}{interval}{', Kafka not warm' if figure.is_kafka_cold else ''}"
 
 

@@ -21,8 +21,8 @@ HEAD = """# Reference of the commands
 
 <!-- `make docs` writes this page. -->
 
-This page has the `--help` of [kstore-server](#kstore-server), and of [kstore](#kstore) with all its commands. The guides
-to [the broker](../broker/run.md) and to [topics and records](../tools/start.md) show the ordinary uses."""
+This page has the `--help` of [kstore-server](#kstore-server), and of [kstore](#kstore) with all its commands.
+The guides to [the broker](../broker/run.md) and to [topics and records](../tools/start.md) show the ordinary uses."""
 SHARED_HEAD = "## Shared options\n\nThe section of a command says which of these options it takes."
 # The page describes these groups of options once, under the given heading. A command lists only those that differ.
 SHARED = {"connection": "Connection options", "S3": "S3 options"}

@@ -1,4 +1,4 @@
-"""Writes the tables of the manual that come from the code: `make docs`.
+"""Writes the tables of the manual that come from the code, and the README's table of speed: `make docs`.
 
 A page marks the place of a table with two comments. Everything between them is replaced:
 
@@ -9,6 +9,7 @@ A page marks the place of a table with two comments. Everything between them is 
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 from kstore.common.config_def import ConfigKey
 from kstore.log.file_table import FILES, Location
@@ -23,7 +24,7 @@ from kstore.server.config.dynamic_config import ONLY_AT_START
 from kstore.server.config.safe_defaults import NEVER_MINUTES, NO_DELIVERY_LIMIT, SAFE_DEFAULTS
 
 FOLDER = Path(__file__).parent / "reference"
-PAGES = ("configuration.md", "files.md", "protocol.md", "../broker/defaults.md")
+PAGES = ("configuration.md", "files.md", "protocol.md", "../broker/defaults.md", "../../README.md")
 PLACE = re.compile(r"(<!-- table ([a-z-]+): .*? -->\n).*?(<!-- end of table -->\n)", re.DOTALL)
 
 SUPPORTED = "honoured"
@@ -220,6 +221,46 @@ def files_in(location: Location) -> str:
     return table(("file", "content", "if it is lost", "a backup copies it"), rows)
 
 
+# --- speed ---
+
+# The loads that the README shows: the name of each on the performance page, and its name in the README.
+README_LOADS = {
+    "batches of 16 KB": "batches of 16 KB",
+    "batches of 14 KB, compressed with lz4": "lz4 batches of 14 KB",
+    "one record in each request": "single records, on a local disk",
+    "25,000 records/s: CPU per record": "three brokers at 25,000 records/s: CPU per record",
+}
+
+
+class Comparison(NamedTuple):
+    kstore: str
+    kafka: str
+    ratio: str
+
+    @property
+    def advantage(self) -> float:
+        """Below 1 if kstore is worse. More is better for a rate, and less is better for a time."""
+        is_time = self.kstore.endswith((" s", " ms", " µs"))
+        return 1 / float(self.ratio) if is_time else float(self.ratio)
+
+
+def default_comparisons() -> dict[str, Comparison]:
+    """The rows of the performance page that compare default settings with Kafka's, by the name of their load."""
+    page = (FOLDER.parent / "performance.md").read_text()
+    section = page.partition("\n## With default settings\n")[2].partition("\n## ")[0]
+    rows = re.findall(r"\| ([^|\n]+) \| ([^|\n]+) \| ([^|\n]+) \| (\d+\.\d+) \|$", section, re.MULTILINE)
+    return {load: Comparison(*figures) for load, *figures in rows}
+
+
+def speed() -> str:
+    """Fails if the worst load has no name in `README_LOADS`, so that new figures cannot hide it."""
+    comparisons = default_comparisons()
+    worst = min(comparisons, key=lambda load: comparisons[load].advantage)
+    titles = README_LOADS | {worst: f"{README_LOADS[worst]}, the worst ratio"}
+    rows = [(title, *comparisons[load]) for load, title in titles.items()]
+    return table(("load", "kstore", "Kafka", "kstore / Kafka"), rows)
+
+
 TABLES: dict[str, Callable[[], str]] = {
     "broker-apis": broker_apis,
     "broker-keys": supported_broker_keys,
@@ -230,6 +271,7 @@ TABLES: dict[str, Callable[[], str]] = {
     "partition-files": lambda: files_in(Location.PARTITION),
     "refused-broker-keys": refused_broker_keys,
     "safe-defaults": safe_defaults,
+    "speed": speed,
     "topic-keys": topic_keys,
 }
 

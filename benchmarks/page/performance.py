@@ -1,8 +1,8 @@
-"""`make bench-page`: measures the tables of docs/performance.md and README.md, all rows in one run of one commit.
+"""`make bench-page`: measures the table of docs/performance.md without flushes, all rows in one run of one commit.
 
 With `--against` an earlier release takes Kafka's place. No page is written then, and a row that is worse fails the run.
 A run with `--short` or `--only` writes no page either. A row in which Kafka's JIT compilers were still busy would
-favour kstore. It is measured once more, and is left out of the pages if they are busy again.
+favour kstore. It is measured once more, and is left out of the page if they are busy again.
 """
 
 import re
@@ -56,34 +56,30 @@ runs on ZooKeeper, so it is compared with Kafka 3.9.1.
 - Before a measurement, Kafka runs the load until its JIT compilers are idle, except in the rows for startup and for
   compaction.
 """
-SUMMARY = """Medians of alternating runs with Kafka (4.4; 3.9.1 for the cluster), on 2 vCPUs shared with the clients:
-
-{}"""
 
 
 class Row(NamedTuple):
     figure: str
     title: str
     unit: str
-    is_in_readme: bool = False
     # False if the ratio to Kafka depends on all brokers sharing one machine. The page and the chart then leave it out.
     is_comparable: bool = True
 
 
 ROWS = (
-    Row("start-empty", "start to first acknowledgement", "s", is_in_readme=True),
-    Row("busy-steady-memory", "cluster at 25,000 records/s: memory of a broker", "MB", is_in_readme=True),
+    Row("start-empty", "start to first acknowledgement", "s"),
+    Row("busy-steady-memory", "cluster at 25,000 records/s: memory of a broker", "MB"),
     Row("busy-low", "cluster at 1,000 records/s: CPU per record", "us"),
-    Row("busy-steady", "cluster at 25,000 records/s: CPU per record", "us", is_in_readme=True),
+    Row("busy-steady", "cluster at 25,000 records/s: CPU per record", "us"),
     Row("busy-monitored", "cluster at 25,000 records/s, monitored: CPU per record", "us"),
     Row("busy-max", "cluster at full speed: CPU per record", "us"),
-    Row("busy-max-rate", "cluster at full speed: records/s", "", is_in_readme=True),
+    Row("busy-max-rate", "cluster at full speed: records/s", ""),
     Row("busy-highest-rate", "cluster with a p99 below 50 ms: highest records/s", "", is_comparable=False),
     Row("cluster-catchup", "a follower catches up 2 GB: time, as a multiple of `sendfile`", ""),
     Row("single-requests", "one record for each request: CPU per request", "us"),
     Row("tls-none", "batches of 16 KB: CPU per GB", "s"),
     Row("tls-produce-16k", "TLS, batches of 16 KB: CPU per GB", "s"),
-    Row("tls-produce-1m", "TLS, batches of 1 MB: CPU per GB", "s", is_in_readme=True),
+    Row("tls-produce-1m", "TLS, batches of 1 MB: CPU per GB", "s"),
     Row("fetch-1k", "fetch from the page cache, BBR: CPU per GB", "s"),
     Row("fetch-cubic", "fetch from the page cache, Cubic: CPU per GB", "s"),
     Row("fetch-disk", "fetch from the disk, BBR: CPU per GB", "s"),
@@ -120,16 +116,15 @@ def latency_text(p99: Figure | None) -> str:
     return f"{number(median(p99.peer))} / {number(median(p99.kstore))} ms" if p99 else ""
 
 
-def table(rows: Iterable[Row], figures: Mapping[str, Figure], *, is_whole: bool, peer: str = "Kafka") -> str:
-    """The short form is that of the README. It has no intervals, latencies or limits."""
-    header = ["", peer, "kstore", f"kstore / {peer}", *([f"p99: {peer} / kstore", "limit"] if is_whole else [])]
+def table(rows: Iterable[Row], figures: Mapping[str, Figure], peer: str) -> str:
+    header = ["", peer, "kstore", f"kstore / {peer}", f"p99: {peer} / kstore", "limit"]
     lines = []
     for row in rows:
         figure = figures[row.figure]
         values = (f"{number(median(side))} {row.unit}".strip() for side in (figure.peer, figure.kstore))
-        ratio = ratio_text(figure, with_interval=is_whole) if row.is_comparable or peer != "Kafka" else ""
+        ratio = ratio_text(figure) if row.is_comparable or peer != "Kafka" else ""
         latency = latency_text(figures.get(f"{row.figure}-p99"))
-        lines.append([row.title, *values, ratio, *([latency, figure.limit] if is_whole else [])])
+        lines.append([row.title, *values, ratio, latency, figure.limit])
     return markdown(header, lines)
 
 
@@ -138,13 +133,12 @@ def is_worse(figure: Figure) -> bool:
     return (1 / ratio if figure.is_more_better else ratio) > WORSE
 
 
-def write_pages(root: Path, rows: Collection[Row], figures: Mapping[str, Figure], whole: str) -> None:
+def write_page(root: Path, rows: Collection[Row], figures: Mapping[str, Figure], whole: str) -> None:
     from benchmarks.page.ratio_chart import Bar, draw  # Only this step needs matplotlib.
 
-    summary = SUMMARY.format(table([row for row in rows if row.is_in_readme], figures, is_whole=False))
-    for name, text in (("docs/performance.md", PAGE.format(whole)), ("README.md", summary)):
-        before, after = MEASURED.split((root / name).read_text())
-        (root / name).write_text(f"{before}\n{text}\n{after}")
+    page = root / "docs/performance.md"
+    before, after = MEASURED.split(page.read_text())
+    page.write_text(f"{before}\n{PAGE.format(whole)}\n{after}")
     draw([Bar.of(row.title, figures[row.figure]) for row in rows if row.is_comparable], root / "docs/images/ratios.svg")
 
 
@@ -156,10 +150,10 @@ def main(only: Collection[str] = (), short: bool = False, against: str | None = 
     figures = measure([row.figure for row in rows], against, is_short=short)
     if is_for_page:
         rows = warm_rows(rows, figures)
-    whole = table(rows, figures, is_whole=True, peer="release" if against else "Kafka")
+    whole = table(rows, figures, peer="release" if against else "Kafka")
     whole += f"\nkstore {__version__}, on {time.strftime('%Y-%m-%d')}.\n{description()}.\n"
     print(whole)
     if is_for_page:
-        write_pages(REPOSITORY, rows, figures, whole)
+        write_page(REPOSITORY, rows, figures, whole)
     if against and (worse := [row.figure for row in rows if is_worse(figures[row.figure])]):
         sys.exit(f'bench-page: more than 10 % worse than the release; measure again with ONLY="{" ".join(worse)}"')

@@ -25,6 +25,13 @@ def test_every_table_is_on_one_page() -> None:
     assert sorted(place[1] for place in generate.PLACE.findall(text)) == sorted(generate.TABLES)
 
 
+def test_table_of_speed_needs_the_worst_load(monkeypatch: pytest.MonkeyPatch) -> None:
+    comparisons = generate.default_comparisons() | {"a slow load": generate.Comparison("9 ms", "1 ms", "9.00")}
+    monkeypatch.setattr(generate, "default_comparisons", lambda: comparisons)
+    with pytest.raises(KeyError, match="a slow load"):
+        generate.speed()
+
+
 def test_reference_is_up_to_date() -> None:
     for name in reference.PAGES:
         assert (reference.FOLDER / name).read_text() == reference.page(name), f"docs/reference/{name}: run `make docs`"

@@ -84,6 +84,10 @@ def test_the_example_of_a_test_passes(kstore_broker) -> None:
     namespace["test_order"](kstore_broker)
 
 
+def test_the_readme_has_at_most_800_words() -> None:
+    assert len((ROOT / "README.md").read_text().split()) <= 800
+
+
 def test_every_make_target_that_is_named_exists() -> None:
     makefile = (ROOT / "Makefile").read_text()
     named = set(re.findall(r"`make ([a-z-]+)`", README))
