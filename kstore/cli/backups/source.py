@@ -80,7 +80,10 @@ class Cluster:
         self._new_bytes = 0
 
     def identify(self, known: str) -> tuple[str, str]:
-        """A restored broker keeps the cluster id. It keeps its `known` identity when it grows into a cluster."""
+        """A restored broker has the cluster id of its original, so its identity also contains its restore id.
+
+        Once it has joined a cluster, it no longer reports that id, and the `known` identity is kept.
+        """
         survey, restore_id = self._leaders.survey, self._leaders.restore_id
         identity = f"cluster {survey.cluster_id} {OVER_THE_NETWORK}"
         if restore_id:

@@ -145,7 +145,7 @@ class State(NamedTuple):
     packs: dict[str, Pack]
     # The partitions that are behind the others, each with the reason. They make the point incomplete.
     lagging: Mapping[str, str] = {}
-    # What the source has, but could not give to the backup, such as passwords.
+    # The backup could not read these parts of the source, such as its passwords.
     omissions: tuple[str, ...] = ()
     # The missing or damaged packs that could not be replaced yet.
     lost_packs: tuple[str, ...] = ()
