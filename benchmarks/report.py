@@ -9,6 +9,9 @@ from typing import NamedTuple
 from benchmarks.runner import KSTORE, PEER
 from kstore import __version__
 
+# A cost may be at most so many times that of the last release.
+RELEASE_GOAL = 1.1
+
 
 class Ratio(NamedTuple):
     """kstore's figure divided by the peer's: the median of the pairs' ratios, and its 95 % bootstrap interval."""

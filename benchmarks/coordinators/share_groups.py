@@ -13,9 +13,9 @@ from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks.report import figure_of, report
+from benchmarks.report import RELEASE_GOAL, figure_of, report
 from benchmarks.runner import PEER, run_pairs, say
-from benchmarks.side_by_side.brokers import Broker, running, versions_of
+from benchmarks.side_by_side.brokers import Broker, peer_title, running, versions_of
 from benchmarks.side_by_side.machine import process_times
 from tests.fix_broker import Client
 from tests.judge.tools import KafkaTools
@@ -73,11 +73,11 @@ def run_round(broker: Broker, tools: KafkaTools, load: Load) -> float:
     return 1e6 * cpu_s / records
 
 
-def main(alone: bool = False, rounds: int = 5, warm_up_rounds: int = 6) -> None:
+def main(against: str | None = None, alone: bool = False, rounds: int = 5, warm_up_rounds: int = 6) -> None:
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         tools = stack.enter_context(closing(KafkaTools(KAFKA)))
-        versions = versions_of(f"kafka-{KAFKA}", alone=alone)
+        versions = versions_of(f"kafka-{KAFKA}", against, alone=alone)
         brokers = {side: stack.enter_context(running(versions[side], directory / side, SETTINGS)) for side in versions}
 
         def run(load: Load, side: str) -> float:
@@ -85,10 +85,12 @@ def main(alone: bool = False, rounds: int = 5, warm_up_rounds: int = 6) -> None:
 
         for broker in brokers.values():
             fill(broker)
-        for load in list(LOADS.values()) * (0 if alone else warm_up_rounds):
+        for load in list(LOADS.values()) * (0 if alone or against else warm_up_rounds):
             run(load, PEER)
         figures = []
         for name, load in LOADS.items():
             costs = run_pairs(brokers, partial(run, load), rounds, swaps=False)
-            figures.append(figure_of(name, "us of CPU per record", costs, float, load.goal))
-    print(report(figures))
+            figures.append(
+                figure_of(name, "us of CPU per record", costs, float, RELEASE_GOAL if against else load.goal)
+            )
+    print(report(figures, peer_title(against)))

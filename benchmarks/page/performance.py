@@ -14,7 +14,7 @@ from statistics import median
 from typing import NamedTuple
 
 from benchmarks.cloud_volume import compaction
-from benchmarks.report import Figure, markdown, number, ratio_text
+from benchmarks.report import RELEASE_GOAL, Figure, markdown, number, ratio_text
 from benchmarks.runner import say
 from benchmarks.side_by_side import suite
 from benchmarks.side_by_side.brokers import KAFKA, versions_of
@@ -24,7 +24,6 @@ from kstore import __version__
 from tests.judge.home import REPOSITORY
 
 MEASURED = re.compile(r"(?<=<!-- measured -->\n).*(?=<!-- end of measured -->)", re.DOTALL)
-WORSE = 1.1
 
 PAGE = """![The ratios of the table below](images/ratios.svg)
 
@@ -130,7 +129,7 @@ def table(rows: Iterable[Row], figures: Mapping[str, Figure], peer: str) -> str:
 
 def is_worse(figure: Figure) -> bool:
     ratio = figure.ratio.median
-    return (1 / ratio if figure.is_more_better else ratio) > WORSE
+    return (1 / ratio if figure.is_more_better else ratio) > RELEASE_GOAL
 
 
 def write_page(root: Path, rows: Collection[Row], figures: Mapping[str, Figure], whole: str) -> None:

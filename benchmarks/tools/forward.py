@@ -2,6 +2,7 @@
 
 The records have a key and a JSON value of 100 bytes, and go to 6 partitions of a broker that flushes. The share of the
 link is the stored size of the committed records, divided by what the link could have carried since the command began.
+With `--against` it compares only the times on loopback, with those of that checkout's command.
 """
 
 import os
@@ -13,10 +14,15 @@ import tempfile
 import threading
 import time
 from contextlib import ExitStack, suppress
+from itertools import count
 from pathlib import Path
 from statistics import median
+from typing import NamedTuple
 
 import kstore
+from benchmarks.report import RELEASE_GOAL, figures_of, report
+from benchmarks.runner import run_pairs
+from benchmarks.side_by_side.brokers import KAFKA, environment_of, peer_title, versions_of
 from tests.judge.java import free_port
 from tests.judge.kstore import KstoreServer
 from tests.judge.topics import create_topic
@@ -57,9 +63,34 @@ def relay(server: socket.socket, port: int) -> None:
                 threading.Thread(target=carry, args=way, daemon=True).start()
 
 
-def start(log: Path, topic: str, port: int, *options: str) -> subprocess.Popen[bytes]:
-    words = ["forward", str(log), topic, "-b", f"127.0.0.1:{port}", *options]
-    return subprocess.Popen([sys.executable, "-m", "kstore.cli.main", *words], stderr=subprocess.DEVNULL)
+def start(log: Path, topic: str, port: int, *options: str, version: str = "kstore") -> subprocess.Popen[bytes]:
+    command = [sys.executable, "-m", "kstore.cli.main", "forward", str(log), topic, "-b", f"127.0.0.1:{port}", *options]
+    return subprocess.Popen(command, stderr=subprocess.DEVNULL, env=os.environ | environment_of(version))
+
+
+class Run(NamedTuple):
+    time: float
+    cpu: float
+    memory: float
+
+
+def forward_all(log: Path, topic: str, port: int, version: str = "kstore") -> Run:
+    with WireClient(port) as client:
+        create_topic(client, topic, PARTITIONS)
+    began_s = time.monotonic()
+    _, status, usage = os.wait4((process := start(log, topic, port, "--exit-at-end", version=version)).pid, 0)
+    process.returncode = status
+    assert status == 0
+    return Run(time.monotonic() - began_s, usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1024)
+
+
+def compare(log: Path, port: int, against: str, rounds: int) -> None:
+    """Each side has its own copy of the log, because the releases keep different files beside it."""
+    versions, numbers = versions_of(KAFKA, against), count()
+    logs = {side: log.copy(log.with_name(side)) for side in versions}
+    runs = run_pairs(versions, lambda side: forward_all(logs[side], f"t{next(numbers)}", port, versions[side]), rounds)
+    units = {"time": "s", "cpu": "s"}
+    print(report(figures_of("loopback", runs, units, dict.fromkeys(units, RELEASE_GOAL)), peer_title(against)))
 
 
 def cpu_s(process: subprocess.Popen[bytes]) -> float:
@@ -76,7 +107,7 @@ def committed_bytes(server: KstoreServer, topic: str) -> int:
     return size
 
 
-def main(rounds: int = 3) -> bool:
+def main(against: str | None = None, rounds: int = 3) -> bool:
     direct, behind = free_port(), free_port()
     with ExitStack() as stack:
         work = Path(stack.enter_context(tempfile.TemporaryDirectory()))
@@ -90,20 +121,15 @@ def main(rounds: int = 3) -> bool:
         }
         server = stack.enter_context(KstoreServer(work / "data", port=direct, overrides=overrides))
         fill(log := work / "log")
+        if against:
+            compare(log, direct, against, rounds)
+            return False
         topics = [f"fast-{number}" for number in range(rounds)]
+        runs = [forward_all(log, topic, direct) for topic in topics]
+        rate, memory_mb = RECORDS / median(each.time for each in runs), median(each.memory for each in runs)
+
         with WireClient(direct) as client:
-            for topic in (*topics, "slow"):
-                create_topic(client, topic, PARTITIONS)
-
-        runs = []
-        for topic in topics:
-            began_s = time.monotonic()
-            _, status, usage = os.wait4((process := start(log, topic, direct, "--exit-at-end")).pid, 0)
-            process.returncode = status
-            assert status == 0
-            runs.append((RECORDS / (time.monotonic() - began_s), usage.ru_maxrss / 1024))
-        rate, memory_mb = (median(each) for each in zip(*runs, strict=True))
-
+            create_topic(client, "slow", PARTITIONS)
         with start(log, "slow", link.getsockname()[1]) as slow, start(log, topics[0], direct) as idle:
             time.sleep(LINK_S - IDLE_S)
             before_s = cpu_s(idle)
