@@ -254,6 +254,14 @@ def test_offsets_are_reset_while_the_coordinator_moves(kstore: Kstore, new_kstor
     assert (ran.status, broker.committed_offsets("g")) == (0, {("t", 0): 1})
 
 
+def test_list_waits_for_a_broker_that_loads_its_groups(kstore: Kstore, kstore_broker) -> None:
+    kstore_broker.fill("t", ["a", "b"])
+    commit(address := kstore_broker.bootstrap_servers, "g", "t", {0: 1})
+    kstore_broker.faults.error("COORDINATOR_LOAD_IN_PROGRESS", api="ListGroups", times=2)
+    ran = kstore("groups", "list", "--json", "-b", address)
+    assert (ran.status, ran.err, [each["group"] for each in ran.rows]) == (0, "", ["g"])
+
+
 @pytest.mark.parametrize("api", ["FindCoordinator", "DescribeGroups", "OffsetFetch", "DeleteGroups"])
 def test_group_is_described_and_deleted_while_its_coordinator_fails(kstore: Kstore, kstore_broker, api: str) -> None:
     kstore_broker.fill("t", ["a", "b"])

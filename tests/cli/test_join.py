@@ -214,7 +214,10 @@ def test_users_acls_quotas_settings_and_groups_carry_over(kstore, tmp_path):
         assert "transaction.version is lowered" in succeeds(join(kstore, node, "--execute")).out
         node.start()
 
-        wait_until(lambda: [run(line).replace("\n", " ") for line in shown[1:5]] == before, timeout=30, what=before)
+        def show(line):
+            return kstore(*line.split(), "-b", node.bootstrap).out.replace("\n", " ")
+
+        wait_until(lambda: list(map(show, shown[1:5])) == before, timeout=30, what=before)
         assert "77777777" in run(shown[0])
         assert "999999999" in run(shown[-1])
         assert (node.log_directory / "orders-0" / "partition.metadata").read_text() == topic_id

@@ -1,5 +1,6 @@
 """Consumer groups and share groups with their members, committed offsets and lag."""
 
+import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -7,7 +8,7 @@ from typing import NamedTuple
 
 from kstore.cli.clients.broker_connection import UnsupportedRequestError
 from kstore.cli.clients.partition import Partition
-from kstore.cli.clients.pool import Pool
+from kstore.cli.clients.pool import RETRY_S, Pool
 from kstore.cli.clients.refusals import refusal
 from kstore.cli.clients.survey import Survey
 from kstore.cli.inspection import configs
@@ -36,6 +37,7 @@ LIST_VERSIONS = range(6)
 DESCRIBE_VERSIONS = range(6)
 CONSUMER_DESCRIBE_VERSIONS = range(1)
 SHARE_VERSIONS = range(2)
+LOADING = error_codes("COORDINATOR_LOAD_IN_PROGRESS")
 CLASSIC, CONSUMER, SHARE = "Classic", "Consumer", "Share"
 # The state of a group that does not exist.
 DEAD = "Dead"
@@ -128,10 +130,14 @@ class Group:
         ]
 
 
-def list_groups(survey: Survey) -> dict[str, Group]:
-    """Without their members and offsets."""
+def list_groups(survey: Survey, *, waits: bool = False) -> dict[str, Group]:
+    """Without their members and offsets. With `waits`, a broker that still loads its groups has until the timeout."""
     groups = {}
+    deadline = time.monotonic() + survey.pool.timeout
     responses = survey.ask_all(ListGroupsRequest(), LIST_VERSIONS)
+    while waits and time.monotonic() < deadline and any(each.error_code in LOADING for each in responses.values()):
+        time.sleep(RETRY_S)
+        responses = survey.ask_all(ListGroupsRequest(), LIST_VERSIONS)
     has_coordinators = all(each.leader is not None for each in survey.topics.get(GROUPS_TOPIC, ()))
     survey.has_all_groups = has_coordinators and len(responses) == len(survey.brokers)
     if not has_coordinators:
@@ -146,8 +152,8 @@ def list_groups(survey: Survey) -> dict[str, Group]:
     return groups
 
 
-def read_groups(survey: Survey) -> dict[str, Group]:
-    groups = list_groups(survey)
+def read_groups(survey: Survey, *, waits: bool = True) -> dict[str, Group]:
+    groups = list_groups(survey, waits=waits)
     _describe_classic(survey, groups)
     _describe_newer(survey, groups)
     _read_commits(survey, {name: each for name, each in groups.items() if each.type != SHARE})

@@ -151,7 +151,7 @@ class Monitor:
 
     def _groups(self, survey: Survey) -> dict[str, Group]:
         """A group stays, without figures, while its coordinator may be missing."""
-        groups = read_groups(survey)
+        groups = read_groups(survey, waits=False)
         if not survey.has_all_groups and self.figures is not None:
             for name, each in self.figures.groups.items():
                 groups.setdefault(name, Group(name, each.coordinator, "", each.type, partitions=each.partitions))
