@@ -24,23 +24,25 @@ class Application:
 
     def __init__(self, settings, *, most):
         self._settings, self._most, self._stop = settings | QUICK, most, threading.Event()
+        self._threads = []
         self.commits = dict.fromkeys(TOPICS[:2], 0)
 
     @contextmanager
     def running(self, *, feeds):
-        threads = [threading.Thread(target=self._keep_copying, args=pair) for pair in pairwise(TOPICS)]
-        threads += [threading.Thread(target=self._feed)] * feeds
-        for thread in threads:
+        self._threads += [threading.Thread(target=self._keep_copying, args=pair) for pair in pairwise(TOPICS)]
+        self._threads += [threading.Thread(target=self._feed)] * feeds
+        for thread in self._threads:
             thread.start()
         try:
             yield self
         finally:
             self.stop()
-            for thread in threads:
-                thread.join()
 
     def stop(self):
+        """Call it while the brokers still run, because librdkafka may never finish closing without them."""
         self._stop.set()
+        for thread in self._threads:
+            thread.join()
 
     def _feed(self):
         producer = Producer(self._settings | {"enable.idempotence": True})
