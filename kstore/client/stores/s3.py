@@ -152,19 +152,23 @@ class S3Store(ObjectStore):
     def read_range(self, key: str, position: int, size: int) -> bytes | None:
         return self.read_parts(key, position, [size])[0]
 
-    def read_parts(self, key: str, position: int, sizes: Sequence[int]) -> list[bytes | None]:
-        def send() -> list[bytes | None]:
+    def read_view(self, key: str, position: int, size: int) -> memoryview | None:
+        def send() -> memoryview | None:
             with _unless_absent():
                 try:
-                    content = memoryview(self._client.get_range(key, start=position, length=sum(sizes) or 1))
+                    return memoryview(self._client.get_range(key, start=position, length=size or 1))[:size]
                 except exceptions.GenericError as error:
                     if status_of(str(error)) != "416":
                         raise
-                    return [b""] * len(sizes)
-                return [bytes(content[start:end]) for start, end in pairwise(accumulate(sizes, initial=0))]
-            return [None] * len(sizes)
+                    return memoryview(b"")
+            return None
 
         return self._request("read", key, send)
+
+    def read_parts(self, key: str, position: int, sizes: Sequence[int]) -> list[bytes | None]:
+        if (content := self.read_view(key, position, sum(sizes))) is None:
+            return [None] * len(sizes)
+        return [bytes(content[start:end]) for start, end in pairwise(accumulate(sizes, initial=0))]
 
     def list_files(self, folder: str) -> Iterator[Listed]:
         pages: Iterator[Sequence[ObjectMeta]] | None = None

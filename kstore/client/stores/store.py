@@ -65,6 +65,11 @@ class ObjectStore(ABC):
     def read_range(self, key: str, position: int, size: int) -> bytes | None:
         """Returns fewer bytes at the end of the object, and None if it does not exist."""
 
+    def read_view(self, key: str, position: int, size: int) -> memoryview | None:
+        """As `read_range`, but a store may save the copy into `bytes`."""
+        content = self.read_range(key, position, size)
+        return None if content is None else memoryview(content)
+
     def read_parts(self, key: str, position: int, sizes: Sequence[int]) -> list[bytes | None]:
         """As `read_range`, for ranges that follow each other."""
         return [self.read_range(key, *each) for each in zip(accumulate(sizes, initial=position), sizes, strict=False)]

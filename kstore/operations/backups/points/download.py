@@ -64,7 +64,7 @@ class Download:
     def _read(self, parts: list[Part], directory: str | None) -> list[Part]:
         extents = [each.extent for each in parts]
         key, start = f"{DATA}/{extents[0].pack}", min(each.position for each in extents)
-        content = self._history.store.read_range(key, start, max(each.position + each.size for each in extents) - start)
+        content = self._history.store.read_view(key, start, max(each.position + each.size for each in extents) - start)
         for extent, name, position in parts:
             data = memoryview(content or b"")[extent.position - start :][: extent.size]
             if len(data) == extent.size and crc32(data) == extent.crc:
@@ -106,7 +106,7 @@ def _write(path: str, data: memoryview, position: int) -> None:
         while data:
             written = os.pwrite(descriptor, data, position)
             data, position = data[written:], position + written
-        if size >= LARGE_BYTES:  # The disk then works during the other downloads.
-            calls.sync_data(descriptor)
+        if size >= LARGE_BYTES:  # This starts the writeback, so that the disk works during the other downloads.
+            calls.drop_pages(descriptor, position - size, size)
     finally:
         os.close(descriptor)
