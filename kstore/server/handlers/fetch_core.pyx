@@ -67,6 +67,8 @@ cdef enum:
     # writes during one round trip, or they would never catch up.
     LAGGING_BYTES = 1 << 20
     LAGGING_BYTES_PER_MS = 100_000
+    # The lag is compared after this time. It also grows for a moment while a follower adds its partitions one by one.
+    LAG_COMPARISON_MS = 1000
 
 
 cdef class FetchHandlerCore(Handler):
@@ -762,11 +764,13 @@ cdef class FollowerFetch(Fetch):
     cdef void adapt_extra_bytes(self) noexcept:
         """Raises the limit while producers write faster than it lets the follower catch up, and else lowers it."""
         cdef FetchSession session = self.session
+        if self.monotonic_ms - session.lag_ms < LAG_COMPARISON_MS:
+            return
         if self.lag >= session.lag > 0:
             session.extra_bytes = min(2 * session.extra_bytes + LAGGING_BYTES, <int64_t>self.max_bytes)
         else:
-            session.extra_bytes -= session.extra_bytes // 8
-        session.lag = self.lag
+            session.extra_bytes -= session.extra_bytes // 4
+        session.lag, session.lag_ms = self.lag, self.monotonic_ms
 
     cdef bint is_idle(self, PartitionCore partition, FetchPartition wanted) except -1:
         """True if an in-sync follower has all records and knows the high watermark and log start. This is the case for

@@ -81,8 +81,8 @@ cdef class FetchSession:
     cdef int64_t responded_ms
     cdef int64_t round_trip_ms
     cdef bint lags_in_all
-    # The committed records that it lacked at the last response, and the bytes that it gets beyond the usual limit.
-    cdef int64_t lag, extra_bytes
+    # The committed records that it lacked at the time `lag_ms`, and the bytes that it gets beyond the usual limit.
+    cdef int64_t lag, lag_ms, extra_bytes
     # Id or name -> SessionTopic, and the number of their partitions that are not forgotten.
     cdef dict topics
     cdef readonly Py_ssize_t size

@@ -927,12 +927,23 @@ def test_slow_link_gets_larger_responses_while_it_catches_up(leader: Leader) -> 
 def test_follower_catches_up_although_producers_write_more_than_the_limit(leader: Leader) -> None:
     follower, logs = catching_up(leader), [leader.partitions[place(number)].log for number in LAGGING]
     for _ in range(60):
+        leader.clock.advance(milliseconds=1000)
         for number, log in zip(LAGGING, logs, strict=True):
             leader.append(number, bytes(BATCH_BYTES))
             log.update_high_watermark(log.log_end_offset)
         for number, each in follower.fetch().items():
             follower.ends[number] += max(0, len(each.records or b"") // BATCH_BYTES - 1)
     assert sum(log.log_end_offset - follower.ends[number] for number, log in zip(LAGGING, logs, strict=True)) < 30
+
+
+def test_lag_that_grows_only_for_a_moment_does_not_raise_the_limit(leader: Leader) -> None:
+    follower = catching_up(leader)
+    for _ in range(6):
+        leader.clock.advance(milliseconds=5)
+        for number in LAGGING:
+            leader.append(number, bytes(BATCH_BYTES))
+            (log := leader.partitions[place(number)].log).update_high_watermark(log.log_end_offset)
+        assert sum(sizes_in(follower.fetch()).values()) < 1.1 * 2**20
 
 
 def test_each_partition_that_catches_up_gets_its_turn_with_large_batches(leader: Leader) -> None:
