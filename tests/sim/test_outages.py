@@ -137,14 +137,16 @@ def test_snapshot_from_before_a_truncation_is_refused():
 @pytest.mark.parametrize("damage", [lambda end: bytes(len(end)), lambda _end: b""], ids=["zeros", "cut off"])
 def test_killed_broker_notices_the_loss_of_a_batch_that_is_not_in_the_journal(damage):
     def story(cluster):
-        cluster.create(KEY, [2, 3, 4], {"min.insync.replicas": "2"})
-        # The first flush of a segment is direct.
-        producer = Producer(cluster, "p", random.Random(1), KEY, acks=-1, idempotent=False, batches=1)
-        producer.start()
-        cluster.until(lambda: producer.is_done)
+        cluster.create(KEY, [2, 3, 4], {"min.insync.replicas": "2", "segment.ms": "1000"})
+        # The second batch begins a segment, so its flush is direct.
+        for name in "pq":
+            cluster.wait(2)
+            producer = Producer(cluster, name, random.Random(1), KEY, acks=-1, idempotent=False, batches=1)
+            producer.start()
+            cluster.until(lambda producer=producer: producer.is_done)
         for broker in cluster.brokers:
             broker.kill()
-        (segment,) = Path(cluster.disks.directory_of("b2"), str(KEY)).glob("*.log")
+        _, segment = sorted(Path(cluster.disks.directory_of("b2"), str(KEY)).glob("*.log"))
         segment.write_bytes(damage(segment.read_bytes()))
         cluster.judge.in_debt.add("b2")
         cluster.judge.forget_ends("b2")

@@ -182,7 +182,10 @@ class PartitionLog(LogState):
         if loaded.recovered_from_crash and log.must_flush:
             # The records may be in the page cache only, and `flush.messages` hides them until they are on the disk.
             with suppress(KafkaStorageError):  # logged by the log directory; a background flush tries it again
-                log.flush(now_ms=now_ms)
+                if (job := log.begin_flush()) is not None:
+                    job.note = None  # The old note may prove that records are lost, and the caller has yet to read it.
+                    job.run()
+                    job.complete(now_ms)
         return log
 
     def mark_all_durable(self) -> None:
