@@ -33,7 +33,7 @@ def complete_groups(prefix: str, parsed_args: argparse.Namespace, **_: object) -
 
     parsed_args.timeout = COMPLETION_TIMEOUT
     with short_survey(parsed_args) as survey:
-        return [name for name in list_groups(survey) if name.startswith(prefix)]
+        return [name for name in list_groups(survey, waits=False) if name.startswith(prefix)]
 
 
 def add_topic(parser: argparse.ArgumentParser, *, nargs: str | None = None) -> None:

@@ -130,7 +130,7 @@ class Group:
         ]
 
 
-def list_groups(survey: Survey, *, waits: bool = False) -> dict[str, Group]:
+def list_groups(survey: Survey, *, waits: bool = True) -> dict[str, Group]:
     """Without their members and offsets. With `waits`, a broker that still loads its groups has until the timeout."""
     groups = {}
     deadline = time.monotonic() + survey.pool.timeout
