@@ -46,6 +46,8 @@ BEAT_MS = 250
 SCRUB_RETRY_S = 60
 # Beside a busy journal, background flushes pause for so many times as long as they have taken.
 FLUSH_PAUSE_FACTOR, MAX_FLUSH_PAUSE_S = 3, 0.15
+# After such a pause only so many begin at once, because a round waits behind their requests.
+FLUSHES_BESIDE_JOURNAL = 4
 
 
 def pause_ms(now_ms: float, interval_ms: int) -> float:
@@ -64,7 +66,9 @@ def has_deadline(work: Work) -> bool:
 
 def can_wait(work: Work) -> bool:
     """True for a flush that only shortens the next recovery."""
-    return flushes_records(work) and not has_deadline(work) and not work.job.sealed
+    if flushes_records(work):
+        return not has_deadline(work) and not work.job.sealed
+    return isinstance(work, FlushWork) and work.job.is_only_for_epochs
 
 
 def space_checks(context: Context) -> list[SpaceCheck]:
@@ -273,25 +277,29 @@ class Tasks:
 
     async def _flush_rest(self) -> None:
         """Runs the flushes and syncs that are due, as fast as the disk takes them beside the journals."""
-        logs, slices = self._context.replicas.logs, TimeSlices()
+        logs, slices, has_paused = self._context.replicas.logs, TimeSlices(), False
         try:
             while logs.has_pending_flushes and not self._stopping:
-                if due := logs.continue_flushes():
-                    await self._flush_beside_journals(due)
+                if due := logs.continue_flushes(FLUSHES_BESIDE_JOURNAL if has_paused else None):
+                    has_paused = await self._flush_beside_journals(due)
                 else:
                     await slices.give_way()
         finally:
             self._flushing = None
 
-    async def _flush_beside_journals(self, due: list[Work]) -> None:
-        """Leaves most of the time to the rounds that clients wait for. Otherwise the minute's flush of thousands of
-        logs takes all requests of a cloud volume, and fills the file system's own journal, which blocks each append."""
+    async def _flush_beside_journals(self, due: list[Work]) -> bool:
+        """Leaves most of the time to the rounds that clients wait for. True if it has paused for them.
+
+        Otherwise the minute's flush of thousands of logs takes all requests of a cloud volume, and fills the file
+        system's own journal, which blocks each append.
+        """
         journals, loop = self._context.journals, self._context.loop
-        log_dirs = {work.log.log_dir for work in due if flushes_records(work)}
+        log_dirs = {work.log.log_dir for work in due if isinstance(work, FlushWork)}
         rounds, began_s = journals.count_rounds(log_dirs), loop.time()
         await self._start_work([[work] for work in due])
-        if journals.count_rounds(log_dirs) != rounds and all(map(can_wait, due)):
+        if pauses := journals.count_rounds(log_dirs) != rounds and all(map(can_wait, due)):
             await sleep(min(FLUSH_PAUSE_FACTOR * (loop.time() - began_s), MAX_FLUSH_PAUSE_S))
+        return pauses
 
     async def _finish_rest(self) -> None:
         """Waits for the retention and the flushes that run beside the ticks."""

@@ -37,12 +37,19 @@ def produce(broker, value, partition=0, topic="t"):
         return client.produce(topic, batch(value, timestamp=broker.clock.now_ms()), partition=partition).error_code
 
 
+def append_directly(broker, value, partition=0):
+    """Its flush syncs the segment."""
+    broker.log("t", partition).append(value)
+
+
 def crash(source, target, *, loses=True):
     """Fills two partitions, and copies the directory. The first record of each gets a direct flush."""
     with durable_broker(source) as broker:
         broker.create("t", partitions=2, retention_ms=-1, segment_ms=10**15)
-        sizes = []
-        for value in VALUES:
+        for partition in range(2):
+            append_directly(broker, VALUES[0], partition)
+        sizes = [broker.log("t").size_in_bytes]
+        for value in VALUES[FLUSHED:]:
             for partition in range(2):
                 assert produce(broker, value, partition) == 0
             sizes.append(broker.log("t").size_in_bytes)

@@ -17,13 +17,24 @@ from kstore._native.log.journal import BLOCK_BYTES
 from kstore.embedded import broker as embedded
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, JOURNAL_DIR
 from kstore.log.journal import journal_file
+from kstore.log.recoveries import read_flushed_offset
+from kstore.log.storage.log_dir import LogDir
 from kstore.protocol.messages.api_versions import ApiVersionsRequest
 from kstore.server.app import App
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.main import load_config, new_parser
 from kstore.server.waiting import journal_keeper
 from kstore.server.waiting.round_writer import RoundWriter
-from tests.durable.crashed import FIRST, copy_as_original, durable_broker, journal_of, keeper_of, leftovers, produce
+from tests.durable.crashed import (
+    FIRST,
+    copy_as_original,
+    durable_broker,
+    journal_of,
+    keeper_of,
+    leftovers,
+    produce,
+    values,
+)
 from tests.fix_broker import Client, batch, produce_request
 from tests.fix_metrics import collect
 from tests.judge.java import wait_until
@@ -85,7 +96,7 @@ def test_one_round_serves_all_partitions_of_a_request(broker, client):
     before, direct = journal_of(broker).rounds, journal_of(broker).fallbacks
     client.ask(request, 9)
     assert (journal_of(broker).rounds - before, journal_of(broker).fallbacks) == (1, direct)
-    assert {(log.durable_offset, log.recovery_point) for log in logs_of(broker).values()} == {(2, 1)}
+    assert {(log.durable_offset, log.recovery_point) for log in logs_of(broker).values()} == {(2, 0)}
 
 
 def test_offsets_transactions_and_shares_are_durable_when_they_are_acknowledged(broker, client):
@@ -342,6 +353,38 @@ def test_first_flush_after_a_clean_stop_or_a_kill_is_a_round_but_not_in_a_copy(t
     assert [count_rounds(tmp_path / name) for name in ("stopped", "killed", "copied")] == [1, 1, 0]
 
 
+def test_first_records_of_a_new_log_need_no_flush_of_their_own(broker, tmp_path, caplog):
+    fill(broker)
+    assert (journal_of(broker).rounds, any(journal_of(broker).fallbacks.values())) == (3, False)
+    crashed = tmp_path / "crashed"
+    wait_until(Path(broker.path, "t-0", "leader-epoch-checkpoint").exists, timeout=30, what="the epochs follow")
+    copy_as_original(broker.path, crashed)
+    os.truncate(crashed / "t-0" / FIRST, 0)
+    (crashed / "t-0" / "leader-epoch-checkpoint").unlink()
+    assert values(crashed) == [SECRET] * 3
+    assert not [each.message for each in caplog.records if each.levelname == "ERROR"]
+
+
+@pytest.mark.parametrize("suffix", ["delete", "stray"])
+def test_first_records_of_a_replica_are_replayed_beside_its_deleted_predecessor(broker, tmp_path, suffix):
+    fill(broker)
+    wait_until(Path(broker.path, "t-0", "leader-epoch-checkpoint").exists, timeout=30, what="the epochs follow")
+    crashed = copy_as_original(broker.path, tmp_path / "crashed")
+    shutil.copytree(crashed / "t-0", crashed / f"t-0.{32 * 'a'}-{suffix}")
+    os.truncate(crashed / "t-0" / FIRST, 0)
+    assert values(crashed) == [SECRET] * 3
+
+
+def test_checkpoint_notes_the_end_of_a_log_whose_epochs_were_not_written_yet(broker, monkeypatch):
+    monkeypatch.setattr(LogDir, "request_sync", lambda *_, **__: None)
+    fill(broker)
+    broker.clock.advance(milliseconds=journal_keeper.MAX_AGE_MS + 1000)
+    log = logs_of(broker)["t", 0]
+    wait_until(lambda: not log.journal_end_offset, timeout=30, what="the entries are retired")
+    assert read_flushed_offset(log.directory.path) == 3
+    assert Path(log.directory.path, "leader-epoch-checkpoint").exists()
+
+
 def test_producer_without_acks_is_paused_while_the_disk_stalls(broker, client, monkeypatch):
     def hand_over_later(writer, round):
         stalled.append(partial(hand_over, writer, round))
@@ -379,6 +422,7 @@ def test_next_round_waits_for_the_window_of_a_producer_but_not_for_ever(broker, 
 
 def test_metrics_show_rounds_fill_and_fallbacks(broker):
     fill(broker)
+    assert produce(broker, bytes(200_000)) == 0
     app = broker._host.app
     found = broker._host.call_locked(lambda: list(collect(app.context, app.listeners)))
     assert {each.name for each in found if "journal" in each.name and any(it.value for it in each.samples)} == {

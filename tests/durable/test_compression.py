@@ -12,7 +12,7 @@ from kstore._native.log.journal import BLOCK_BYTES
 from kstore.log.file_table import JOURNAL_DIR
 from kstore.log.journal.layout import ENTRY, ROUND
 from kstore.server.waiting.flush_choice import FlushChoice
-from tests.durable.crashed import FIRST, copy_as_original, durable_broker, journal_of, produce, values
+from tests.durable.crashed import FIRST, append_directly, copy_as_original, durable_broker, journal_of, produce, values
 from tests.durable.test_followers import change
 from tests.durable.test_replay import errors, write_round
 from tests.durable.test_shared_wait import append
@@ -27,7 +27,8 @@ def broker(tmp_path, monkeypatch):
     monkeypatch.setattr(FlushChoice, "compresses", True)
     with durable_broker(tmp_path / "data") as broker:
         broker.create("t", partitions=3, retention_ms=-1, segment_ms=10**15)
-        send(broker, [b"first"] * 3)
+        for number in range(3):
+            append_directly(broker, b"first", number)
         broker._host.call_locked(partial(journal_of(broker).compress_from, 1))
         yield broker
 

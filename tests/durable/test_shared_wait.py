@@ -7,7 +7,7 @@ import pytest
 
 from kstore.errors import NotLeaderOrFollowerError
 from kstore.log.partition.flush_job import FlushJob
-from tests.durable.crashed import durable_broker, journal_of, produce
+from tests.durable.crashed import append_directly, durable_broker, journal_of
 from tests.fix_broker import batch
 
 
@@ -15,7 +15,8 @@ from tests.fix_broker import batch
 def broker(tmp_path):
     with durable_broker(tmp_path) as broker:
         broker.create("t", partitions=2, retention_ms=-1, segment_ms=10**15)
-        assert [produce(broker, b"first", number) for number in range(2)] == [0, 0]
+        for number in range(2):
+            append_directly(broker, b"first", number)
         yield broker
 
 

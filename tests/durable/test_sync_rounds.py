@@ -24,8 +24,8 @@ from tests.fix_broker import Client, batch, produce_request
 from tests.judge.java import wait_until
 
 PARTITIONS, LARGE = 8, b"v" * 64_000
-# The first flush of a segment is direct, and the next rounds use the journal.
-RECORDS = 1 + VOTES_FOR_SYNCS
+# The rounds of these records use the journal.
+RECORDS = VOTES_FOR_SYNCS
 
 
 def send_to_all(broker, value):
@@ -61,7 +61,7 @@ def test_round_syncs_each_segment_and_leaves_the_journal_alone(broker):
 def test_small_record_beside_large_rounds_uses_the_journal(broker):
     before = journal_of(broker).rounds
     assert produce(broker, b"small") == 0
-    assert (journal_of(broker).rounds, log_of(broker, 0).recovery_point) == (before + 1, 1)
+    assert (journal_of(broker).rounds, log_of(broker, 0).recovery_point) == (before + 1, 0)
 
 
 def test_smaller_batches_bring_the_journal_back(broker):

@@ -39,6 +39,8 @@ cdef class FlushJobCore:
     cdef public object checkpoints
     cdef public object truncated_segment
     cdef public object cold_file
+    # True if the job syncs the segment of a log that has had no record, so that a round can take its first records.
+    cdef public bint prepares_first_round
     cdef public int64_t obsolete_snapshot
     cdef public object sealed
     cdef public object snapshots

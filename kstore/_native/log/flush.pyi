@@ -41,6 +41,7 @@ class FlushJobCore:
     checkpoints: Sequence[Replacement | Lowering]
     truncated_segment: Segment | None
     cold_file: FileRecords | ColdEnds | None
+    prepares_first_round: bool
     obsolete_snapshot: int
     sealed: Sequence[Segment]
     snapshots: Sequence[int]

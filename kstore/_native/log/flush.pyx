@@ -82,6 +82,8 @@ cdef class FlushJobCore:
             self._raise_error()
         if self.epochs is not None or self.truncated_segment is not None or self.cold_file is not None:
             self._complete_files()
+        if self.prepares_first_round and self.truncations == self.log._truncations:
+            LogCore.mark_durable(self.log, 0, self.segment, 0)
         for records in self.records:
             if records.is_missing:
                 self.log.on_missing_file(records)

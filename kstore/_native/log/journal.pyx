@@ -111,10 +111,12 @@ cdef class JournalCore:
         self.min_compressed_round = 0 if min_round_bytes is None or self.encode == NULL else min_round_bytes
 
     cdef int obstacle(self, LogCore log) noexcept:
-        """A direct flush has to come first in each segment (rule direct-first)."""
+        """A direct flush has to come first in each segment, unless the log is new (rule direct-first)."""
         if self.current is None or log.log_dir.failure is not None:
             return NO_ROOM
-        if log.durable_segment is not log._active or not log.durable_position:
+        if log.durable_segment is not log._active:
+            return NEW_SEGMENT
+        if not log.durable_position and not is_at_beginning(log):
             return NEW_SEGMENT
         if log.topic_id is None or not is_open(log._active):
             return NEW_SEGMENT
@@ -214,6 +216,11 @@ cdef class JournalCore:
         if room_in(self, file) < largest_entry():
             self._on_full()
         return round
+
+
+cdef inline bint is_at_beginning(LogCore log) noexcept:
+    """True if no record is durable yet. Only then is a `durable_position` of 0 a known place."""
+    return log._active.base_offset == 0 and log.durable_end() == 0
 
 
 cdef inline int64_t new_bytes(LogCore log) noexcept:

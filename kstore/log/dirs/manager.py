@@ -453,10 +453,10 @@ class LogManager(LogTable):
         """True while `continue_flushes` has logs left."""
         return bool(self._to_flush) or any(log_dir.has_requested_syncs for log_dir in self.live_dirs)
 
-    def continue_flushes(self) -> list[Work]:
-        """Begins the next flushes and syncs that are due."""
+    def continue_flushes(self, most: int | None = None) -> list[Work]:
+        """Begins the next syncs, and at most so many of the flushes that are due."""
         work = self._syncs()
-        for log in self._to_flush.take(self.FLUSHES_PER_TICK):
+        for log in self._to_flush.take(most or self.FLUSHES_PER_TICK):
             if self.logs.get(log.topic_partition) is not log:
                 continue
             if log in self.flushing:

@@ -108,8 +108,7 @@ def find_logs(contents: Contents, roots: Sequence[str]) -> FoundLogs:
                 continue
             if log_id is None:
                 nameless.append(JournaledLog(name, directory, [], has_topic_id=False))
-            # A new replica in the place of a deleted one gets its first record only after that void entry.
-            elif log_id in unmatched and (log_id not in deleted or _has_records(directory)):
+            elif log_id in unmatched and (log_id not in deleted or _may_own(directory, unmatched[log_id])):
                 found.append(JournaledLog(name, directory, unmatched.pop(log_id), has_topic_id=True))
         for log_id in filter(None, deleted):
             unmatched.pop(log_id, None)
@@ -137,8 +136,17 @@ def _partitions(root: str) -> Iterator[tuple[TopicPartition, str, LogId | None]]
             yield name, path, None if topic_id is None else LogId(topic_id, name.partition)
 
 
+def _may_own(directory: str, runs: Sequence[Run]) -> bool:
+    """False if the runs can only belong to a deleted replica of the same partition, whose void entry is missing.
+
+    Its successor gets its first record only after that entry. Then it either has records on the disk, or they are all
+    in the journal. A deleted replica that was just as young passes its records on, as if it had never been deleted.
+    """
+    has_first_segment = os.path.exists(os.path.join(directory, file_name(0, LOG_SUFFIX)))
+    return _has_records(directory) or (has_first_segment and all(run.first_offset == 0 for run in runs))
+
+
 def _has_records(directory: str) -> bool:
-    """A new log gets its topic id before its first record, and its first flush is direct."""
     return any(name.endswith(LOG_SUFFIX) and os.path.getsize(f"{directory}/{name}") for name in os.listdir(directory))
 
 

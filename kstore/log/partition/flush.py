@@ -105,10 +105,11 @@ def _add_journaled_segment(log: LogState, job: FlushJob) -> bool:
     else:
         job.records.append(segment.records)
         # Without the entries, `verify` and `repair` need a note of the log's end. It also vouches for the epochs' file.
-        epochs = log.leader_epoch_cache
-        if not (log.log_dir.is_in_cluster or epochs.dirty or epochs._writes):
-            may_create = not log.log_dir.space.is_short
-            job.note = log._durability.flush_note.begin_raising(log.directory, log.durable_offset, may_create)
+        epochs, has_space = log.leader_epoch_cache, not log.log_dir.space.is_short
+        has_new_epochs = epochs.dirty or epochs._writes
+        if not log.log_dir.is_in_cluster and (has_space or not has_new_epochs):
+            job.epochs = epochs.begin_write(log.log_end_offset) if has_new_epochs else None
+            job.note = log._durability.flush_note.begin_raising(log.directory, log.durable_offset, has_space)
     return True
 
 
@@ -126,6 +127,9 @@ def _add_pending_files(log: LogState, job: FlushJob) -> bool:
     durability.has_stale_epochs = False
     if durability.is_blocking:
         job.changes = durability.changes
+        if log.log_dir.journal is not None and log.topic_id is not None and not log.log_end_offset:
+            job.prepares_first_round = True
+            job.names.append(log._active.file_names()[0])
     return bool(job.changes or job.epochs is not None or job.checkpoints or cut is not None or job.cold_file)
 
 
@@ -183,4 +187,4 @@ def prepare_append(log: LogState, leader_epoch: int, first_offset: int, wait: bo
     log._unsynced = False
     if epochs.dirty:
         # Recovery rebuilds the new epoch from its records, so the append need not wait for the file.
-        log.sync_soon()
+        log.sync_soon(is_slow=journal is not None)

@@ -25,6 +25,11 @@ class FlushJob(FlushJobCore):
 
     __slots__ = ()
 
+    @property
+    def is_only_for_epochs(self) -> bool:
+        """True if the job only writes leader epochs, and syncs no records or names."""
+        return self.epochs is not None and not (self.records or self.changes or self.checkpoints)
+
     def run_evenly(self) -> None:
         """`run` for a flush that no request waits for (rule even-writeback)."""
         if self.log_dir.writeback is not None:

@@ -187,7 +187,7 @@ class LogState(LogCore):
     # --- offsets ---
 
     def lower_durable_offset(self, offset: int) -> None:
-        """The position of that offset is unknown, so the next flush is direct."""
+        """The position of an offset above 0 is unknown, so the next flush is direct."""
         self.synced_offset, self.durable_position = min(self.synced_offset, offset), 0
 
     @override
@@ -260,10 +260,10 @@ class LogState(LogCore):
             self.log_dir.partition_dirs_created += 1
             durability.name_number = self.log_dir.partition_dirs_created
 
-    def sync_soon(self, *, rewrites_epochs: bool = False) -> None:
+    def sync_soon(self, *, rewrites_epochs: bool = False, is_slow: bool = False) -> None:
         """Lets the background work sync new epochs, and everything that the next append would wait for."""
         self._durability.has_stale_epochs |= rewrites_epochs
-        self.log_dir.request_sync(self.topic_partition)
+        self.log_dir.request_sync(self.topic_partition, is_slow=is_slow)
 
     def on_names_changed(self) -> None:
         """Makes the next flush sync the directory."""

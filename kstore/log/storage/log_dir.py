@@ -155,6 +155,7 @@ class LogDir(LogDirCore):
         "_deletions",
         "_rarely",
         "_to_sync",
+        "_to_sync_slowly",
         "change_readers",
         "checkpoints",
         "files_to_unlink",
@@ -203,6 +204,7 @@ class LogDir(LogDirCore):
         # The segments that a broker has to check, by partition and base offset.
         self.to_check: dict[tuple[TopicPartition, int], None] = {}
         self._to_sync: dict[TopicPartition, None] = {}
+        self._to_sync_slowly: dict[TopicPartition, None] = {}
         self.partition_dirs_created = 0
         self.partition_dirs_synced = 0
         self.unflushed_partitions: list[TopicPartition] = []
@@ -259,17 +261,19 @@ class LogDir(LogDirCore):
         writeback = self.writeback
         return writeback is not None and writeback.is_congested and writeback.writers.charge(writer, size)
 
-    def request_sync(self, topic_partition: TopicPartition) -> None:
-        self._to_sync[topic_partition] = None
+    def request_sync(self, topic_partition: TopicPartition, *, is_slow: bool = False) -> None:
+        """Slow syncs run one at a time. Thousands of new epochs would otherwise take the disk from the journal."""
+        (self._to_sync_slowly if is_slow else self._to_sync)[topic_partition] = None
 
     @property
     def has_requested_syncs(self) -> bool:
-        return bool(self._to_sync)
+        return bool(self._to_sync or self._to_sync_slowly)
 
     def take_syncs(self, count: int) -> list[TopicPartition]:
-        taken = list(islice(self._to_sync, count))
+        taken = list(islice(self._to_sync, count)) or list(islice(self._to_sync_slowly, 1))
         for topic_partition in taken:
-            del self._to_sync[topic_partition]
+            self._to_sync.pop(topic_partition, None)
+            self._to_sync_slowly.pop(topic_partition, None)
         return taken
 
     def request_check(self, topic_partition: TopicPartition, base_offset: int) -> None:

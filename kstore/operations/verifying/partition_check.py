@@ -268,7 +268,7 @@ class PartitionCheck:
         file = self._files.get(LEADER_EPOCHS, {}).get(-1)
         runs = self.log.epochs
         if file is None:
-            if runs and not self.is_live:  # A writer creates the file with its first flush.
+            if runs and not self.is_live:  # A writer creates the file soon after the first record.
                 text = "is missing; the next start reads the epochs from the log"
                 self.findings.note(os.path.join(self.label, "leader-epoch-checkpoint"), "missing", text)
             return

@@ -68,7 +68,8 @@ class SyncRound:
 
 def _is_slow(job: FlushJob) -> bool:
     """True if the segment has grown, if there are other files such as a snapshot, or if another flush has the log."""
-    return job.segment.size > job.position or bool(job.names) or job.durability.lock.locked()
+    has_other_files = bool(job.names) or job.epochs is not None
+    return job.segment.size > job.position or has_other_files or job.durability.lock.locked()
 
 
 def _start_writeback(jobs: Jobs) -> None:

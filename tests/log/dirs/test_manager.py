@@ -584,6 +584,16 @@ def test_syncs_of_many_new_partitions_do_not_hold_up_a_tick_or_a_flush(tmp_path:
     assert manager.has_pending_flushes
 
 
+def test_slow_syncs_begin_one_at_a_time_and_after_the_others(tmp_path: Path, managers: MakeManager) -> None:
+    manager = managers(tmp_path)
+    logs = [create(manager, partition) for partition in range(5)]
+    manager.run_due(NOW)
+    for number, log in enumerate(logs):
+        log.sync_soon(is_slow=number < 3)
+    taken = [[key.partition for key in logs[0].log_dir.take_syncs(16)] for _ in range(5)]
+    assert (taken, manager.has_pending_flushes) == ([[3, 4], [0], [1], [2], []], False)
+
+
 def test_flush_for_flush_ms_does_not_wait_for_the_round(tmp_path: Path, managers: MakeManager) -> None:
     manager = managers(tmp_path)
     logs = [create(manager, partition) for partition in range(3 * manager.FLUSHES_PER_TICK)]

@@ -524,9 +524,11 @@ def held_flush(monkeypatch):
     run = FlushJob.run
 
     def wait_and_run(job):
-        if job.records and "/held" in job.directory.path:
-            begun.set()
-            assert release.wait(30)
+        if "/held" in job.directory.path:
+            job.prepares_first_round = False  # A round of the journal would not be blocked.
+            if job.records:
+                begun.set()
+                assert release.wait(30)
         run(job)
 
     monkeypatch.setattr(FlushJob, "run", wait_and_run)

@@ -137,7 +137,7 @@ def test_flushes_of_one_request_overlap_on_a_slow_disk(
 def test_fast_flushes_share_a_thread_that_starts_their_writes_first(
     start_broker: StartBroker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    broker = start_broker()
+    broker = start_broker(overrides={"kstore.durable": "false"})
     client = broker.connect()
     client.create_topic("t", 4, flush_messages="1")
     started: list[int] = []

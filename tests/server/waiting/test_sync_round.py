@@ -12,7 +12,7 @@ from kstore.server.waiting.sync_round import THREADS, SyncRound
 class Job:
     def __init__(self, has_grown):
         self.segment, self.position, self.records, self.runs = SimpleNamespace(size=int(has_grown)), 0, [], 0
-        self.names, self.durability = [], SimpleNamespace(lock=Lock())
+        self.names, self.epochs, self.durability = [], None, SimpleNamespace(lock=Lock())
 
 
 class Surroundings:

@@ -101,7 +101,8 @@ JOURNAL_MUTANTS = (
         "direct-first",
         "a round may be the first flush of a new segment",
         "_native.log.journal:JournalCore.obstacle",
-        "    if log.durable_segment is not log._active or not log.durable_position:\n        return NEW_SEGMENT\n",
+        "    if log.durable_segment is not log._active:\n        return NEW_SEGMENT\n"
+        "    if not log.durable_position and not is_at_beginning(log):\n        return NEW_SEGMENT\n",
         "    if log.durable_segment is not log._active:\n"
         "        log.durable_segment, log.durable_position = log._active, 0\n",
     ),
