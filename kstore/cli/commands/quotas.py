@@ -83,7 +83,11 @@ def add_entity(parser: argparse.ArgumentParser, entity_types: tuple[str, ...]) -
     for entity_type in entity_types:
         either = section.add_mutually_exclusive_group()
         named = either.add_argument(
-            f"--{entity_type}", dest=entity_type, default=argparse.SUPPRESS, metavar=METAVARS[entity_type]
+            f"--{entity_type}",
+            dest=entity_type,
+            default=argparse.SUPPRESS,
+            metavar=METAVARS[entity_type],
+            help=f"the quotas of this {entity_type}",
         )
         named.completer = name_completer(entity_type)  # type: ignore[attr-defined]
         either.add_argument(

@@ -25,7 +25,7 @@ from kstore.server.config.stored_passwords import is_encrypted
 
 TRUST_REMEDY = (
     f"Brokers check each other's certificates, so {TRUSTSTORE} must have the authority that has signed them, such as"
-    " certs/ca.pem with ssl.truststore.type=PEM"
+    " certs/ca.pem"
 )
 
 

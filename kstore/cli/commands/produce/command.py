@@ -108,7 +108,13 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument(
         "--trust-retention", action="store_true", help="write old records even if the topic's retention cannot be read"
     )
-    parser.add_argument("-z", "--compression", choices=COMPRESSION_NAMES, default="none")
+    parser.add_argument(
+        "-z",
+        "--compression",
+        choices=COMPRESSION_NAMES,
+        default="none",
+        help="the codec for the batches (default: none)",
+    )
     parser.add_argument(
         "--acks",
         choices=("0", "1", "all"),
