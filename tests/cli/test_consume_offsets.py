@@ -182,6 +182,14 @@ def test_refused_commit_is_a_failure(kstore, kstore_broker, command):
     assert "the next run prints some records again" in ran.err
 
 
+@pytest.mark.parametrize("options", [(), ("--group", "g")])
+def test_only_a_group_needs_the_permission_for_one(kstore, kstore_broker, options):
+    kstore_broker.fill("t", LINES)
+    kstore_broker.faults.error("GROUP_AUTHORIZATION_FAILED", api="FindCoordinator", times=None)
+    ran = kstore("consume", "t", "--exit-at-end", "-b", kstore_broker.bootstrap_servers, *options)
+    assert (ran.status, ran.out.split()) == ((1, []) if options else (0, LINES))
+
+
 def test_user_can_still_turn_commits_off(kstore, kstore_broker, command):
     ran = kstore(*command[3:], "-X", "enable.auto.commit=false")
     assert (ran.status, ran.out.split(), committed(kstore_broker)) == (0, LINES, 0)

@@ -35,9 +35,10 @@ READER_CONFIG: ClientConfig = {
 
 
 class Reader:
-    def __init__(self, connection: Connection, consumer: Consumer) -> None:
+    def __init__(self, connection: Connection, consumer: Consumer, *, has_group: bool = False) -> None:
         self._connection = connection
         self._consumer = consumer
+        self._has_group = has_group
 
     def assign(self, offsets: Mapping[Key, int]) -> None:
         partition = self._connection.kafka.TopicPartition
@@ -83,12 +84,14 @@ class Reader:
         return messages
 
     def is_end(self, message: Message) -> bool:
-        """True if the error of a message is the end of its partition, false if the client retries it. Raises
+        """True if the error of a message is the end of its partition, false if the reading continues. Raises
         CommandError."""
         error = message.error()
         if error.code() == self._connection.kafka.KafkaError._PARTITION_EOF:
             return True
         if self._connection.is_failover_error(error):
             return False
+        if error.name() == "GROUP_AUTHORIZATION_FAILED" and not self._has_group:
+            return False  # librdkafka looks for the coordinator of its group.id even if it never uses it.
         reason = self._connection.topic_error(error)
         raise CommandError(f"{message.topic()}: {reason}" if message.topic() else reason)

@@ -75,7 +75,7 @@ class Reading:
     ) -> None:
         self._connection = connection
         self._consumer = consumer
-        self._reader = Reader(connection, consumer)
+        self._reader = Reader(connection, consumer, has_group=offsets is not None)
         self._options = options
         self._print = print_record
         self._is_wanted = is_wanted
