@@ -296,7 +296,7 @@ def test_path_of_another_cluster_and_an_earlier_copy_are_refused(kstore, empty_z
     before = content_of(tmp_path)
     plan = succeeds(join(kstore, node)).out
     assert "mailer.cursor" in plan
-    assert f"`kstore cluster backup s3://bucket/shop --every 5s -b {node.bootstrap}`" in plan
+    assert f"`kstore cluster backup s3://bucket/cluster --every 5s -b {node.bootstrap}`" in plan
     assert content_of(tmp_path) == before
     succeeds(join(kstore, node, "--execute"))
     assert node.file.read_bytes() == before[node.file] + b"broker.id=1\n"

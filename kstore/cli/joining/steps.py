@@ -207,7 +207,7 @@ class Join:
         yield "- `kstore forward`, `kstore log backup` and the broker's own backup no longer apply"
         login = "" if config.protocols[first.listener] == "PLAINTEXT" else " --config admin.properties"
         yield (
-            "- Back the cluster up to a new prefix with `kstore cluster backup s3://bucket/shop --every 5s -b"
+            "- Back the cluster up to a new prefix with `kstore cluster backup s3://bucket/cluster --every 5s -b"
             f" {shell_word(f'{host}:{first.port}')}{login}` (docs/broker/backup.md#a-cluster)"
         )
         if readers := directories.reader_files():

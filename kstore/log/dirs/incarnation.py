@@ -174,8 +174,8 @@ class Incarnation:
         """
         if claim.incarnation == self._fresh.incarnation and claim.previous_epoch == NO_EPOCH:
             log.info(
-                "new incarnation %s: records may be lost, because the machine crashed, a disk failed, or the"
-                " directories are new or have changed",
+                "new incarnation %s: the cluster does not count on these logs being complete. That is normal at the"
+                " first start in a cluster. Otherwise the machine crashed, a disk failed, or the directories changed",
                 claim.incarnation,
             )
         elif self.is_uncompared:

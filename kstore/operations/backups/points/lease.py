@@ -13,7 +13,7 @@ from time import monotonic, sleep
 
 from kstore.client.stores.store import StoreError, SwapConflictError
 from kstore.errors import BackupError, KstoreError
-from kstore.operations.backups.points.continuity import AFTER_RESTORE, NEW_PREFIX, original_of
+from kstore.operations.backups.points.continuity import AFTER_RESTORE, NEW_PREFIX, OVER_THE_NETWORK, original_of
 from kstore.operations.backups.points.history import History
 from kstore.operations.backups.points.layout import Current
 
@@ -29,7 +29,10 @@ class OtherSourceError(BackupError):
     """The backup belongs to another source. With `is_copy`, one of the two was restored from this backup."""
 
     def __init__(self, address: str, owner: str, identity: str) -> None:
-        super().__init__(f"{address} is the backup of {owner}, not of {identity}. {NEW_PREFIX}")
+        text = f"{address} is the backup of {owner}, not of {identity}"
+        if OVER_THE_NETWORK in identity and OVER_THE_NETWORK not in owner:
+            text = f"{address} is the backup of a standalone broker or a directory, which a cluster cannot continue"
+        super().__init__(f"{text}. {NEW_PREFIX}")
         self.is_copy = original_of(owner) == original_of(identity) and AFTER_RESTORE in f"{owner} {identity}"
 
 
