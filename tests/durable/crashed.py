@@ -60,9 +60,14 @@ def crash(source, target, *, loses=True):
     return target
 
 
+def copy_running(source, target, *ignored):
+    """Leaves out the temporary files, which the broker may rename meanwhile."""
+    return shutil.copytree(source, target, ignore=shutil.ignore_patterns("*.tmp", *ignored))
+
+
 def copy_as_original(source, target):
     """A copy that the journal does not recognize as one, like a snapshot of the disk."""
-    shutil.copytree(source, target)
+    copy_running(source, target)
     for path in (target / JOURNAL_DIR).iterdir():
         with path.open("r+b") as file:
             header = decode_header(file.read(BLOCK_BYTES))

@@ -11,7 +11,7 @@ import pytest
 from benchmarks.cloud_volume.volume import cloud_volume, loop_volume
 from kstore.server.waiting.sync_rounds import CHANGES
 from tests.durable import small_rounds
-from tests.durable.crashed import durable_broker, produce, values
+from tests.durable.crashed import copy_running, durable_broker, produce, values
 from tests.durable.machine import cut_power
 from tests.durable.real_cuts import AFTER_A_CUT, PARTITIONS, WAIT_S, Clients, damage_of, errors_in
 from tests.judge.java import wait_until
@@ -73,7 +73,7 @@ def test_copy_survives_a_power_cut_right_after_its_first_record(tmp_path, restor
             assert produce(broker, b"copied") == 0
             if restored != "running broker":
                 broker.close()
-            shutil.copytree(path, backup)
+            copy_running(path, backup)
         part = "" if restored.endswith("broker") else restored
         shutil.rmtree(path / part)
         shutil.copytree(backup / part, path / part)

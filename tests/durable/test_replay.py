@@ -27,6 +27,7 @@ from tests.durable.crashed import (
     FLUSHED,
     VALUES,
     copy_as_original,
+    copy_running,
     crash,
     durable_broker,
     keeper_of,
@@ -163,10 +164,10 @@ def test_second_pass_after_a_kill_copies_the_journal_whose_size_has_not_changed(
     with durable_broker(source) as broker:
         broker.create("t", retention_ms=-1)
         assert produce(broker, VALUES[0]) == 0
-        subprocess.run(["rsync", "-a", f"{source}/.", copy], check=True)
+        subprocess.run(["rsync", "-a", "--exclude=*.tmp", f"{source}/.", copy], check=True)
         for value in VALUES[1:]:
             assert produce(broker, value) == 0
-        killed = shutil.copytree(source, tmp_path / "killed")
+        killed = copy_running(source, tmp_path / "killed")
     os.truncate(killed / "t-0" / FIRST, (copy / "t-0" / FIRST).stat().st_size)
     subprocess.run(["rsync", "-a", "-c", "--delete", f"{killed}/.", copy], check=True)
     assert (values(copy), errors(caplog), leftovers(copy)) == (VALUES, "", [])
@@ -338,7 +339,7 @@ def test_copy_whose_journal_is_newer_than_its_logs_raises_no_alarm(tmp_path, cap
             broker.create(topic, retention_ms=-1)
         for topic in ("t", "fitting"):
             assert produce(broker, VALUES[0], topic=topic) == 0
-        shutil.copytree(source, copy, ignore=shutil.ignore_patterns(JOURNAL_DIR, "new-0"))
+        copy_running(source, copy, JOURNAL_DIR, "new-0")
         assert produce(broker, b"before the checkpoint") == 0
         broker._host.run(keeper_of(broker).tend(retires_all=True))
         for topic in ("t", "fitting", "new", "new"):

@@ -7,7 +7,7 @@ import shutil
 import pytest
 
 import kstore
-from tests.durable.crashed import FIRST, VALUES, durable_broker, leftovers, produce
+from tests.durable.crashed import FIRST, VALUES, copy_running, durable_broker, leftovers, produce
 
 METADATA_LOG = "__cluster_metadata-0"
 BACKED_UP = VALUES[:3]
@@ -25,7 +25,7 @@ def machine(tmp_path):
         broker.create("newer", retention_ms=-1)
         for value in VALUES[len(BACKED_UP) :]:
             assert produce(broker, value) == produce(broker, value, topic="newer") == 0
-        shutil.copytree(tmp_path / "running", tmp_path / "data")
+        copy_running(tmp_path / "running", tmp_path / "data")
     os.truncate(tmp_path / "data/t-0" / FIRST, size)
     os.truncate(tmp_path / "data/newer-0" / FIRST, size // len(BACKED_UP))
     return tmp_path

@@ -2,13 +2,13 @@
 
 import asyncio
 import errno
-import shutil
 
 import pytest
 
 from kstore.errors import KafkaStorageError
 from kstore.log.storage import offset_checkpoint
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest
+from tests.durable.crashed import copy_running
 from tests.fix_broker import batch, produce_request
 
 NONE, OUT_OF_RANGE, UNKNOWN_TOPIC, NOT_LEADER, TIMED_OUT, INVALID_TOPIC, POLICY_VIOLATION = 0, 1, 3, 6, 7, 17, 44
@@ -129,7 +129,7 @@ def test_files_have_the_log_start_at_the_response(start_broker, tmp_path):
     first = start_broker()
     filled(first.connect(), "killed")
     assert delete(first.connect(), "killed", 4) == (NONE, 4)
-    first.call(lambda app: shutil.copytree(app.logs.dirs[0].path, tmp_path / "after-kill"))
+    first.call(lambda app: copy_running(app.logs.dirs[0].path, tmp_path / "after-kill"))
     client = start_broker(tmp_path / "after-kill").connect()
     assert client.fetch("killed", 4).log_start_offset == 4
 
