@@ -115,7 +115,7 @@ def finish_on(directory):
 @pytest.mark.parametrize(
     ("kind", "most_points"),
     [
-        pytest.param("secured kstore", 12, marks=[pytest.mark.extended, pytest.mark.timeout(350)]),
+        pytest.param("secured kstore", 12, marks=SLOW),
         pytest.param("secured kstore", None, marks=SLOW),
         pytest.param("kafka-3", None, marks=SLOW),
         pytest.param("kafka-4", None, marks=SLOW),
