@@ -66,7 +66,7 @@ class ObjectStore(ABC):
         """Returns fewer bytes at the end of the object, and None if it does not exist."""
 
     def read_view(self, key: str, position: int, size: int) -> memoryview | None:
-        """As `read_range`, but a store may save the copy into `bytes`."""
+        """As `read_range`, but a store need not copy its response into `bytes`."""
         content = self.read_range(key, position, size)
         return None if content is None else memoryview(content)
 

@@ -139,8 +139,8 @@ def _partitions(root: str) -> Iterator[tuple[TopicPartition, str, LogId | None]]
 def _may_own(directory: str, runs: Sequence[Run]) -> bool:
     """False if the runs can only belong to a deleted replica of the same partition, whose void entry is missing.
 
-    Its successor gets its first record only after that entry. Then it either has records on the disk, or they are all
-    in the journal. A deleted replica that was just as young passes its records on, as if it had never been deleted.
+    The new replica gets its first record only after that entry. Then it either has records on the disk, or they are all
+    in the journal. If those of the deleted one are all there too, the new one gets them, as if nothing was deleted.
     """
     has_first_segment = os.path.exists(os.path.join(directory, file_name(0, LOG_SUFFIX)))
     return _has_records(directory) or (has_first_segment and all(run.first_offset == 0 for run in runs))
